@@ -1,6 +1,7 @@
-// Runs the three examples of this folder. Start the members 1, 2 and 3 of one of them in one directory.
+// Runs the examples of this folder. For one with members, start the members 1, 2 and 3 in one directory.
 #include "elected_job.hpp"
 #include "exchange.hpp"
+#include "ledger.hpp"
 #include "one_port.hpp"
 
 #include <lockstep/run.hpp>
@@ -20,12 +21,14 @@ awaitable<void> visit_museum(real::env& env) {
 int main(int argc, char** argv) {
   return run(argc, argv, [](real::env& env, const program_arguments& given) {
     if (given.is("visit")) return visit_museum(env);
+    if (given.size() == 3 && given[0] == "transfer") return book_transfer(env, given[1], given[2], std::cout);
     const std::string command = given.size() == 2 ? given[0] : "";
     if (command == "job") return elected_job(env, given.number(1), members, std::cout);
     if (command == "exchange") return run_exchange(env, given.number(1), members);
     if (command == "order") return place_order(env, members, given[1], std::cout);
     if (command == "orders") return print_orders(env, members, given.number(1), std::cout);
     if (command == "museum") return one_port(env, given.number(1), members);
-    throw std::invalid_argument("usage: blocks job ID | exchange ID | order TEXT | orders FIRST | museum ID | visit");
+    throw std::invalid_argument(
+        "usage: blocks job ID | exchange ID | order TEXT | orders FIRST | museum ID | visit | transfer FROM TO");
   });
 }

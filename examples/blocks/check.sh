@@ -66,3 +66,11 @@ kill_highest
 eventually "$blocks" visit >after
 [ "$(cut -d ' ' -f 2 after)" -gt "$(cut -d ' ' -f 2 before)" ]
 end
+
+# A crash before the sync: no watermark, and only the debit of the second transfer. A record has 40 bytes.
+cd "$scratch"
+[ "$("$blocks" transfer ann bob)" = "records 1 and 2" ]
+[ "$("$blocks" transfer bob eve)" = "records 3 and 4" ]
+rm ledger/watermark
+truncate -s $((4096 + 3 * 40)) ledger/*.seg
+[ "$("$blocks" transfer bob eve)" = "records 3 and 4" ]
