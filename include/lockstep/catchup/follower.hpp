@@ -10,6 +10,7 @@
 //
 // Guarantees:
 // - Each record is verified and appended once and in order, no matter when the connection or either process ends.
+// - An atomic group is appended only when all of it has arrived.
 // - A record that was acknowledged to the source is as durable here as the log's sync policy promises.
 // - Diverged records are never mixed with the source's history. The follower reports them, and either stops, or saves
 //   and truncates them.

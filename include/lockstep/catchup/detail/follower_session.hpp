@@ -14,6 +14,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 namespace lockstep::detail {
 
@@ -80,12 +81,20 @@ class follower_session {
   };
   enum class fetch_state { due, pending, found_nothing };
 
+  // An atomic group that spans frames. It waits here, so that the log never has a part of it.
+  struct held_group {
+    std::vector<std::byte> records;  // verified
+    position last;
+    bool is_whole = false;
+  };
+
   [[nodiscard]] bool pulls() const noexcept { return options_.mode == catchup::mode::pull; }
   [[nodiscard]] bool is_subscribing() const noexcept { return phase_ == phase::subscribing; }
   [[nodiscard]] bool is_accepted() const noexcept { return phase_ == phase::accepted || phase_ == phase::following; }
 
   void enter(phase next) noexcept {
     phase_ = next;
+    held_ = held_group();
     fetch_ = fetch_state::due;
     progress_->connected = is_accepted();
     progress_->caught_up = false;
@@ -103,8 +112,9 @@ class follower_session {
         case catchup::message::records: {  // the hot path, so it has no coroutine of its own
           check_requested(frame.payload);
           const index_t first = log_.last().index + 1;
+          const std::size_t bytes = held_.records.size() + frame.payload.size();
           for (bytes_view rest = frame.payload; !stage_records(rest);) co_await log_.make_room();
-          events_.received(first, log_.last().index, frame.payload.size());
+          if (bytes != held_.records.size()) events_.received(first, log_.last().index, bytes - held_.records.size());
           if (pulls() && (frame.flags & catchup::continues_flag) == 0) end_fetch(fetch_state::due);
           break;
         }
@@ -218,22 +228,48 @@ class follower_session {
   // Verifies and stages records, and removes them from `records`. Returns false if the log has no room for all.
   bool stage_records(bytes_view& records) {
     try {
-      const log_codec::record_verdict verdict = log_.append_encoded(records, channel_.read_buffer());
-      if (verdict != log_codec::record_verdict::ok) reject_record(verdict);
+      if (!held_.records.empty()) continue_group(records);
+      if (log_.append_encoded(records, channel_.read_buffer()) != log_codec::record_verdict::ok) hold_group(records);
     } catch (const system_error& error) {
       if (error.code() != errc::overloaded) throw;
     }
     records_staged_.notify_all();
-    return records.empty();
+    return records.empty() && !held_.is_whole;
   }
 
-  [[noreturn]] void reject_record(log_codec::record_verdict verdict) const {
+  void continue_group(bytes_view& records) {
+    if (!held_.is_whole) hold_group(records);
+    if (!held_.is_whole) return;
+    bytes_view group = held_.records;
+    const log_codec::record_verdict verdict = log_.append_encoded(group);
+    if (verdict != log_codec::record_verdict::ok) reject_record(log_.last().index + 1, verdict);
+    held_ = held_group();
+  }
+
+  // Moves records to held_, up to the end of their group or of the frame. Throws at a bad one.
+  void hold_group(bytes_view& records) {
+    const group_walk walk = walk_group(records, last_received());
+    held_.is_whole = walk.verdict == log_codec::record_verdict::ok;
+    if (!held_.is_whole && walk.bytes != records.size()) reject_record(walk.last.index + 1, walk.verdict);
+    if (held_.records.size() + walk.bytes > log_.options().max_payload_bytes) {
+      throw system_error(errc::record_too_large,
+                         "the atomic group from record " + std::to_string(log_.last().index + 1));
+    }
+    held_.records.insert(held_.records.end(), records.data(), records.data() + walk.bytes);
+    held_.last = walk.last;
+    records = records.subspan(walk.bytes);
+  }
+
+  [[nodiscard]] const position& last_received() const noexcept {
+    return held_.records.empty() ? log_.last() : held_.last;
+  }
+
+  [[noreturn]] static void reject_record(index_t index, log_codec::record_verdict verdict) {
     using log_codec::record_verdict;
     const bool damaged = verdict == record_verdict::bad_chain || verdict == record_verdict::bad_header ||
                          verdict == record_verdict::bad_padding;
-    throw system_error(
-        damaged ? errc::corrupt : errc::malformed,
-        "record " + std::to_string(log_.last().index + 1) + " from the source: " + log_codec::explain(verdict));
+    throw system_error(damaged ? errc::corrupt : errc::malformed,
+                       "record " + std::to_string(index) + " from the source: " + log_codec::explain(verdict));
   }
 
   // Sends one acknowledgement for each group commit. The records may already be durable when this wakes up.
@@ -269,7 +305,7 @@ class follower_session {
     update_caught_up();
     if (!pulls()) return;
     if (first) return end_fetch(fetch_state::due);
-    if (message.last.index > log_.last().index) return;  // records follow
+    if (message.last.index > last_received().index) return;  // records follow
     if (fetch_ != fetch_state::pending) throw system_error(errc::malformed, "an answer without a fetch");
     end_fetch(fetch_state::found_nothing);
   }
@@ -337,14 +373,20 @@ class follower_session {
       co_await give_up_records(log_.base(), common);
       co_await uncancellable(log_.reset(common));
     } else if (!compacted_since_subscribing(common.index)) {
-      if (common.index >= log_.last().index || log_.position_at(common.index) != common) {
-        throw system_error(errc::malformed, "diverged");
-      }
+      const position kept = last_common_boundary(common);
       if (frame.id == catchup::is_behind_id && common.index != 0) co_await keep_records_after(common);
-      co_await give_up_records(common, common);
-      co_await uncancellable(log_.truncate_suffix(common.index));
+      co_await give_up_records(kept, kept);
+      co_await uncancellable(log_.truncate_suffix(kept.index));
     }
     co_await subscribe();
+  }
+
+  // Two different atomic groups may begin with the same records.
+  [[nodiscard]] position last_common_boundary(const position& common) const {
+    const std::optional<position> boundary = log_.group_boundary(common.index);
+    const bool is_own = boundary == common || log_.position_at(common.index) == common;
+    if (common.index >= log_.last().index || !is_own) throw system_error(errc::malformed, "diverged");
+    return *boundary;
   }
 
   // A source that is only behind may be refilling, or may have lost these records.
@@ -447,6 +489,7 @@ class follower_session {
   std::uint64_t subscribed_rewinds_ = 0;  // the log's rewinds() at that time
   index_t acknowledged_ = 0;              // the index in the latest acknowledgement or subscription
   wait_list records_staged_;
+  held_group held_;
 
   time_point subscribed_at_{};
   bool is_distant_ = false;  // one frame for each round trip would leave the link idle
