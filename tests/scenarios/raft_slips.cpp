@@ -75,8 +75,9 @@ void a_disk_is_full(slip& in) {
   in.command_bytes = 4000;
   in.works(50);
   const std::uint64_t lives = in.machine(full).lives();
-  in.until("the node reports that its disk is full",
-           [&] { return in.places[full].node && !in.places[full].node->status().trouble.empty(); });
+  in.until("the node reports that its disk is full", [&] {
+    return in.places[full].node && in.places[full].node->status().not_ready.find("No space") != std::string::npos;
+  });
   in.works(10);
   sim::simulation::require(in.machine(full).lives() == lives, "a full disk has ended a node");
   disk.set_capacity(std::uint64_t{1} << 40);
