@@ -34,6 +34,7 @@ shows docs/simulation.md examples/tickets/simulated_tickets.cpp 40
 shows docs/shipping.md examples/three_ways/guest_book.hpp 20
 shows docs/sequencer.md examples/ordered_lines/ordered_lines.cpp 115
 shows docs/sequencer.md examples/blocks/exchange.hpp 35
+shows docs/log.md examples/blocks/ledger.hpp 20
 shows docs/election.md examples/blocks/elected_job.hpp 25
 shows docs/embedding.md examples/blocks/one_port.hpp 40
 

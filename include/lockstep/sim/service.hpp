@@ -1,4 +1,5 @@
-// add_service: runs the members of a service, under any engine, in a simulation. sim/lifetime.hpp goes further.
+// [building material] add_service: runs the members of a service, under any engine, in a simulation. sim/lifetime.hpp
+// goes further.
 //
 // @code
 //   void scenario(sim::simulation& run) {
