@@ -18,6 +18,24 @@ namespace {
 /// The time until `deadline`, but never 0, which rpc takes as no limit.
 duration left_until(time_point deadline, time_point now) { return std::max<duration>(deadline - now, 1ms); }
 
+raft::change change_of(const request& asked) {
+  const raft::change_type type = asked.what == verb::add       ? raft::change_type::add_learner
+                                 : asked.what == verb::promote ? raft::change_type::add_voter
+                                                               : raft::change_type::remove;
+  return {type, asked.node, asked.address};
+}
+
+/// The leader cannot check a client's request that this node forwards. Empty: it may run.
+std::string check_operator(const raft::operator_rule& rule, const peer_info& caller, const request& asked) {
+  switch (asked.what) {
+    case verb::add:
+    case verb::promote:
+    case verb::remove: return rule.check(caller, raft::detail::operation_of(change_of(asked)));
+    case verb::transfer: return rule.check(caller, raft::detail::transfer_to(asked.node));
+    default: return {};
+  }
+}
+
 }  // namespace
 
 awaitable<reply> replica::carry_out(request asked, duration limit, const rpc_request* call) {
@@ -42,6 +60,11 @@ awaitable<reply> replica::finish(verb what, bool changes, awaitable<reply> work)
 
 awaitable<reply> replica::dispatch(request asked, time_point deadline, const rpc_request* call) {
   reply answer;
+  if (call) answer.words = check_operator(member_->operators(), *call->peer, asked);
+  if (!answer.words.empty()) {
+    answer.code = reply_code::refused;
+    co_return answer;
+  }
   switch (asked.what) {
     case verb::put:
     case verb::del:
@@ -185,12 +208,7 @@ awaitable<reply> replica::list_some(std::string prefix, time_point deadline) {
 }
 
 awaitable<reply> replica::change(const request& asked, time_point deadline) {
-  raft::change one;
-  one.type = asked.what == verb::add       ? raft::change_type::add_learner
-             : asked.what == verb::promote ? raft::change_type::add_voter
-                                           : raft::change_type::remove;
-  one.node = asked.node;
-  one.address = asked.address;
+  raft::change one = change_of(asked);
   reply refused;
   refused.code = reply_code::refused;
   refused.words = raft::objection_to(node_->core().members(), one);

@@ -68,6 +68,9 @@ ORIGINS: dict[tuple[str, str], list[Origin]] = {
     ("kit/members/registrar.cpp", '"{}", why_outside()'): [
         Origin("examples/kit/members/registrar.cpp", r'if \(is_removed\(\)\) return "this')
     ],
+    ("raft_replication/replica.cpp", "it.is_trouble"): [
+        Origin("include/lockstep/service/operator_rule.hpp", r'warn\("|why = who', section="All programs")
+    ],
     ("cityhall/node_program.cpp", '"{}", text'): [],
     ("cityhall/node.hpp", "event.text"): SERVER_EVENTS,
     ("cityhall/replica.hpp", "event.text"): SHIPPING,

@@ -45,6 +45,19 @@ class Certificates(Case):
         sign = f"openssl ca -batch -notext -config ca.cnf -name ca -enddate {end}"
         self.output(*shell(f"{sign} -cert ca.pem -keyfile ca.key -in {name}.csr -out {name}.pem"))
 
+    def test_raft_node_forwards_only_the_changes_of_an_operator(self) -> None:
+        system = self.start(Raft(self, "--operators", "bob,node-3"))
+        system.put("city")
+        for node in system.founders:
+            for words in "transfer 2", "remove 2":
+                told = system.answer(f"raft_ctl --endpoints {system.address(node)} {words}")
+                self.assertIn("is not an operator of this group", told)
+            self.assertRegex(system.log(node), "'ann' at .* may not remove node 2")
+        self.use("node-3")
+        for node in 1, 2:  # node 2 forwards it, with a certificate that is not listed
+            until(lambda: system.succeeds(f"raft_ctl --endpoints {system.address(node)} transfer {node}"))
+        self.assertRegex(system.log(2), "'node-3' at .* asks to move the lead to node 2")
+
     def test_the_authority_is_replaced_without_a_restart(self) -> None:
         cityhall, raft, prkdb = CityHall(self), Raft(self), PrkdbCluster(self)
         chat = Chat(self, "--election", "raft")

@@ -121,6 +121,7 @@ basic_member_base<Env>::basic_member_base(Env& env, const member_options& with,
 
 template <environment Env>
 awaitable<void> basic_member_base<Env>::answer_backup(const rpc_request& in, rpc_item_writer& out) {
+  this->check_operator(in);
   co_await this->catch_up();
   detail::outgoing_backup<Env> backup(in.arguments);
   co_await backup.open(node_);

@@ -9,6 +9,7 @@
 #pragma once
 
 #include "lockstep/raft/detail/member/operator_answers.hpp"
+#include "lockstep/service/operator_rule.hpp"
 
 #include <functional>
 #include <memory>
@@ -20,8 +21,10 @@ namespace lockstep::raft {
 struct operator_options {
   operator_options() {}
 
-  /// Sees each request first. @return why it is refused, such as a wrong token; empty: it is carried out.
-  /// Without this, every peer that can connect may change the members and copy the state.
+  /// With TLS: the certificates that may change the members, move the lead, or take backups. Without names or an
+  /// `objection`, every peer that can connect may.
+  operator_rule operators;
+  /// Sees each request that `operators` admits. @return why it is refused, such as a wrong token; empty: it runs.
   std::function<std::string(const operator_request&)> objection;
   /// Replaces node_status::not_ready, for a program that knows more reasons. Not for a host.
   std::function<std::string()> not_ready;
@@ -38,7 +41,12 @@ inline operator_request admit_operator(const operator_options& options, const rp
   if (asked->group.has_value() != is_host) {
     throw rpc_error(refused_request, is_host ? "this machine has many groups: name one" : "this node has one group");
   }
-  const std::string objection = options.objection ? options.objection(*asked) : std::string();
+  // The stream sends a backup, whatever method its request names.
+  const std::uint32_t method = in.method == operator_backup_method ? std::uint32_t{backup_method} : asked->method;
+  const std::string operation = operation_of(method, as_bytes(asked->arguments));
+  const std::string where = is_host ? " in group " + std::to_string(*asked->group) : std::string();
+  std::string objection = operation.empty() ? std::string() : options.operators.check(*in.peer, operation + where);
+  if (objection.empty() && options.objection) objection = options.objection(*asked);
   if (!objection.empty()) throw rpc_error(refused_request, objection);
   return std::move(*asked);
 }
@@ -125,6 +133,7 @@ struct node_operators {
 template <environment Env>
 void serve_operators(Env& env, rpc_service& on, basic_node_base<Env>& node,
                      operator_options options = operator_options()) {
+  if (!options.objection) detail::warn_if_open(env, options.operators);
   using served_type = detail::node_operators<Env>;
   const auto served = std::make_shared<const served_type>(served_type{env, node, std::move(options)});
   on.on(operator_method, [served](const rpc_request& in, rpc_reply& out) { return served->answer(in, out); });

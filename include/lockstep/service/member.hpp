@@ -13,6 +13,7 @@
 #include "lockstep/service/detail/replies.hpp"
 #include "lockstep/service/engine.hpp"
 #include "lockstep/service/feed_watch.hpp"
+#include "lockstep/service/operator_rule.hpp"
 #include "lockstep/service/sessions.hpp"
 
 #include <algorithm>
@@ -52,6 +53,8 @@ struct member_options {
 
   /// Called on the environment's executor. It must not throw or destroy the member.
   std::function<void(const member_event&)> on_event;
+  /// With TLS: the certificates that may change the members, move the lead, or take backups.
+  operator_rule operators;
 
   /// For a service: the address to listen on, such as "0.0.0.0:7101". Empty: the one that the cluster has for it.
   std::string listen;
@@ -68,9 +71,11 @@ class basic_serving_member : basic_leader_route<Env> {
   ~basic_serving_member() override;
 
   /// The server's handshake options: this node's identity and its admission check. Valid while the member exists.
-  [[nodiscard]] channel_options hello() const { return engine_->hello(); }
+  [[nodiscard]] channel_options hello() const;
   /// Register the program's own methods here, before serve_on(). Avoid the numbers of group_calls.hpp.
   [[nodiscard]] rpc_service& service() noexcept { return service_; }
+  /// For such a method that calls change() or transfer(): the leader trusts what a member forwards.
+  [[nodiscard]] const operator_rule& operators() const noexcept { return options_.operators; }
   /// Serves members and clients on `by`. Call it before the server runs; close the server before destroying the member.
   void serve_on(basic_server<Env>& by);
 
@@ -125,6 +130,8 @@ class basic_serving_member : basic_leader_route<Env> {
 
   [[nodiscard]] basic_engine<Env>& engine() const noexcept { return *engine_; }
   [[nodiscard]] duration limit_of(const rpc_request& in) const { return detail::limit_of(in, this->env().now()); }
+  /// @throws rpc_error if only an operator may make this call, and the caller is none.
+  void check_operator(const rpc_request& in) const;
   awaitable<void> catch_up();
   [[nodiscard]] basic_feed_watch<Env> watch_feed(std::string topic);
 
@@ -159,6 +166,7 @@ class basic_serving_member : basic_leader_route<Env> {
   [[nodiscard]] std::size_t count_admitted(std::span<const bytes_view> commands);
   std::size_t read_many(sent_by origin, std::span<const bytes_view> queries, batch_answers& answers);
 
+  [[nodiscard]] std::optional<refusal> check_purpose(const peer_info& peer) const;
   void serve_clients();
   awaitable<void> answer_as_leader(std::uint32_t method, const rpc_request& in, rpc_reply& out);
   awaitable<void> answer_read(const rpc_request& in, rpc_reply& out);
@@ -184,7 +192,7 @@ class basic_serving_member : basic_leader_route<Env> {
   awaitable<void> cancel_when_deposed(task_group& working, epoch_t term);
   awaitable<void> close_parts();
 
-  const member_options options_;
+  member_options options_;
   const detail::machine_access& machine_;
   const std::unique_ptr<basic_engine<Env>> engine_;
   detail::member_leading<Env> leading_;

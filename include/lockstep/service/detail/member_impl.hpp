@@ -21,6 +21,7 @@ basic_serving_member<Env>::basic_serving_member(Env& env, member_options with,
       served_commands_(env, propose_method),
       served_reads_(env, read_method),
       closing_(env.get_executor()) {
+  if (!options_.operators.on_event) options_.operators.on_event = options_.on_event;
   if (machine_.feed) machine_.feed->keep(options_.kept_changes);
   if (machine_.service) machine_.service->rejected_records = options_.rejected_records;
   serve_clients();
@@ -66,6 +67,7 @@ void basic_serving_member<Env>::serve_clients() {
 
 template <environment Env>
 void basic_serving_member<Env>::serve_on(basic_server<Env>& by) {
+  detail::warn_if_open(this->env(), operators());
   engine_->serve_on(by);
   by.on(options_.client_purpose, service_, options_.clients);
 }
@@ -355,6 +357,38 @@ std::string basic_serving_member<Env>::trouble_with(node_id to) const {
   return rpc.is_connected() || rpc.failures() < tolerated ? std::string() : rpc.why_down();
 }
 
+// --- operators
+
+template <environment Env>
+void basic_serving_member<Env>::check_operator(const rpc_request& in) const {
+  const std::string operation = detail::operation_of(in.method, in.arguments);
+  if (operation.empty()) return;
+  const std::string objection = operators().check(*in.peer, operation);
+  if (!objection.empty()) throw rpc_error(refused_request, objection);
+}
+
+template <environment Env>
+channel_options basic_serving_member<Env>::hello() const {
+  channel_options made = engine_->hello();
+  const bool has_fixed_members = engine_->operates_anywhere(change_method);
+  if (operators().names.empty() || !has_fixed_members) return made;
+  made.admit = [this, of_engine = made.admit](const peer_info& peer) {
+    const std::optional<refusal> refused = check_purpose(peer);
+    return refused || !of_engine ? refused : of_engine(peer);
+  };
+  return made;
+}
+
+template <environment Env>
+std::optional<refusal> basic_serving_member<Env>::check_purpose(const peer_info& peer) const {
+  if (operators().admits(peer) || !detail::is_between_fixed_members(peer.purpose)) return std::nullopt;
+  for (const auto& each : engine_->addresses()) {  // some connections of a member carry no node id
+    if (peer.certified_name == "node-" + std::to_string(each.first)) return std::nullopt;
+  }
+  const std::string why = operators().check(peer, "connect as a member, for '" + peer.purpose + "'");
+  return std::make_optional<refusal>(errc::wrong_node, why);
+}
+
 // --- serving clients
 
 template <environment Env>
@@ -367,6 +401,7 @@ awaitable<void> basic_serving_member<Env>::answer_as_leader(std::uint32_t method
   try {
     group_answer done;
     if (method != propose_method) {
+      check_operator(in);
       done = co_await execute_other(method, in.arguments, limit_of(in));
     } else if (detail::command_in(in.arguments)) {
       done = co_await execute_command(in.arguments, in.deadline, sent_by::remote);
