@@ -30,10 +30,12 @@ install(
         cmake/lockstepAsio.cmake
         cmake/lockstepCompiled.cmake
         cmake/lockstepDependencies.cmake
+        cmake/lockstepProgram.cmake
         cmake/FindAsio.cmake
         cmake/FindBoostAsio.cmake
         cmake/FindxxHash.cmake
   DESTINATION "${lockstep_cmake_dir}")
+install(DIRECTORY components DESTINATION "${lockstep_cmake_dir}")
 
 # The sources of lockstep::prkdb. A package of the library alone has no examples.
 if(EXISTS "${PROJECT_SOURCE_DIR}/examples/prkdb")

@@ -2,7 +2,9 @@
 # lockstep::compiled is. Sets lockstep_prkdb_FOUND, or names the missing packages.
 
 function(lockstep_add_prkdb root)
-  set(missing "")
+  set(lockstep_missing "")
+  lockstep_add_http("${CMAKE_CURRENT_FUNCTION_LIST_DIR}/components")
+  set(missing "${lockstep_missing}")
   foreach(package IN ITEMS OpenSSL absl fmt nlohmann_json spdlog)
     find_package(${package} QUIET)
     if(NOT ${package}_FOUND)
@@ -11,16 +13,8 @@ function(lockstep_add_prkdb root)
   endforeach()
 
   # These have no CMake package on Debian, or one that asks for more than is needed.
-  set(headers restinio/all.hpp prometheus/text_serializer.h rocksdb/db.h zstd.h)
+  set(headers prometheus/text_serializer.h rocksdb/db.h zstd.h)
   set(libraries prometheus-cpp-core rocksdb zstd)
-  find_path(lockstep_restinio_0_7 restinio/core.hpp)
-  if(lockstep_restinio_0_7)
-    list(APPEND headers llhttp.h nonstd/expected.hpp)
-    list(APPEND libraries llhttp)
-  else()
-    list(APPEND headers http_parser.h)
-    list(APPEND libraries http_parser)
-  endif()
   set(found_headers "")
   set(found_libraries "")
   foreach(name IN LISTS headers libraries)
@@ -56,12 +50,13 @@ function(lockstep_add_prkdb root)
   lockstep_embed_page(lockstep_prkdb "${root}/prkdb")
   target_compile_options(lockstep_prkdb PRIVATE -w)
   target_include_directories(lockstep_prkdb SYSTEM PUBLIC "${root}" PRIVATE ${found_headers})
-  target_link_libraries(lockstep_prkdb PUBLIC lockstep::compiled fmt::fmt nlohmann_json::nlohmann_json
+  target_link_libraries(lockstep_prkdb PUBLIC lockstep::compiled lockstep_http fmt::fmt nlohmann_json::nlohmann_json
                                        PRIVATE OpenSSL::Crypto absl::btree spdlog::spdlog ${found_libraries})
 endfunction()
 
 if(NOT TARGET lockstep::prkdb)
   include("${CMAKE_CURRENT_LIST_DIR}/lockstepCompiled.cmake")
+  include("${CMAKE_CURRENT_LIST_DIR}/lockstepProgram.cmake")
   lockstep_add_prkdb("${CMAKE_CURRENT_LIST_DIR}/prkdb")
 endif()
 if(TARGET lockstep::prkdb)

@@ -25,7 +25,8 @@ output=$(realpath "$1")
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 mkdir "$scratch/lockstep"
-tar -C "$checkout" -c CHANGELOG.md CMakeLists.txt LICENSE README.md cmake debian docs examples include tests/mutants |
+tar -C "$checkout" -c CHANGELOG.md CMakeLists.txt LICENSE README.md cmake components debian docs examples \
+  include tests/mutants |
   tar -C "$scratch/lockstep" -x
 (cd "$scratch/lockstep" && dpkg-buildpackage --build=binary --no-sign ${LOCKSTEP_BUILT:+--no-check-builddeps})
 

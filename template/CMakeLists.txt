@@ -6,20 +6,31 @@ set(LOCKSTEP_URL "" CACHE STRING "The git repository of lockstep")
 set(LOCKSTEP_COMMIT "main" CACHE STRING "Its commit or tag")
 
 find_package(lockstep 0.3 QUIET COMPONENTS compiled)
-if(NOT lockstep_FOUND)
+if(lockstep_FOUND)
+  find_package(lockstep REQUIRED COMPONENTS program)
+else()
   if(NOT LOCKSTEP_URL)
     message(FATAL_ERROR "lockstep 0.3 was not found: set CMAKE_PREFIX_PATH to its prefix, or LOCKSTEP_URL to a clone")
   endif()
+  set(LOCKSTEP_WITH_PROGRAM ON)
   include(FetchContent)
   FetchContent_Declare(lockstep GIT_REPOSITORY "${LOCKSTEP_URL}" GIT_TAG "${LOCKSTEP_COMMIT}")
   FetchContent_MakeAvailable(lockstep)
 endif()
 
 add_executable(service main.cpp)
-target_link_libraries(service PRIVATE lockstep::compiled)
+target_link_libraries(service PRIVATE lockstep::program)
 
 add_executable(simulated simulated.cpp)
 target_link_libraries(simulated PRIVATE lockstep::compiled_sim_raft)
+
+# Only a service under the sequencer waits for that engine to compile.
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS service.hpp)
+file(STRINGS service.hpp uses_sequencer REGEX "sequencer::service<")
+if(uses_sequencer)
+  target_link_libraries(service PRIVATE lockstep::compiled_sequencer)
+  target_link_libraries(simulated PRIVATE lockstep::compiled_sim)
+endif()
 
 enable_testing()
 add_test(NAME simulated COMMAND simulated)

@@ -1,7 +1,7 @@
-// Named counters, replicated by Raft. Replace the requests and the state with your own.
+// Replicated counters. Replace the requests and the state with your own.
 #pragma once
 
-#include <lockstep/raft/service.hpp>
+#include <lockstep/service.hpp>
 
 #include <cstdint>
 #include <limits>
@@ -11,6 +11,8 @@
 namespace app {
 
 namespace raft = lockstep::raft;
+namespace sequencer = lockstep::sequencer;  // NOLINT(misc-unused-alias-decls)
+namespace shipping = lockstep::shipping;    // NOLINT(misc-unused-alias-decls)
 
 struct add {
   std::string name;
@@ -36,7 +38,7 @@ struct counters {
   }
 };
 
-// Add new requests, and new fields, at the end.
+// Add new requests, and new fields, at the end. The other engines are sequencer::service and shipping::service.
 using service = raft::service<counters, add, get>;
 
 }  // namespace app

@@ -19,19 +19,8 @@ add_library(lockstep_examples_members STATIC ${sources})
 target_link_libraries(lockstep_examples_members PUBLIC lockstep_examples_common)
 lockstep_join_files(lockstep_examples_members)
 
-find_path(restinio_INCLUDE_DIR restinio/all.hpp REQUIRED)
-if(EXISTS "${restinio_INCLUDE_DIR}/restinio/core.hpp")  # since 0.7
-  find_path(http_parser_INCLUDE_DIR llhttp.h REQUIRED)
-  find_library(http_parser_LIBRARY llhttp REQUIRED)
-  find_path(expected_lite_INCLUDE_DIR nonstd/expected.hpp REQUIRED)
-else()
-  find_path(http_parser_INCLUDE_DIR http_parser.h REQUIRED)
-  find_library(http_parser_LIBRARY http_parser REQUIRED)
-endif()
-add_library(monitoring STATIC http/http_listener.cpp http/http_server.cpp)
-target_include_directories(monitoring SYSTEM PUBLIC "${restinio_INCLUDE_DIR}"
-                           PRIVATE "${http_parser_INCLUDE_DIR}" ${expected_lite_INCLUDE_DIR})
-target_link_libraries(monitoring PUBLIC lockstep_examples_basics "${http_parser_LIBRARY}")
+add_library(monitoring STATIC http/http_server.cpp)
+target_link_libraries(monitoring PUBLIC lockstep_examples_basics lockstep_http)
 
 include(http/page.cmake)
 

@@ -3,41 +3,15 @@
 #include "kit/values.hpp"
 
 #include <fmt/format.h>
+#include <lockstep/service/detail/member_list.hpp>
 
 #include <algorithm>
-#include <charconv>
 #include <stdexcept>
 #include <string_view>
 
 namespace lockstep::examples {
 
 namespace {
-
-void add_peer(std::string_view text, std::map<node_id, std::string>& to) {
-  const std::size_t equals = text.find('=');
-  node_id id = 0;
-  const std::string_view number = text.substr(0, equals);
-  const auto [end, error] = std::from_chars(number.data(), number.data() + number.size(), id);
-  if (equals == std::string_view::npos || error != std::errc() || end != number.data() + number.size() || id == 0) {
-    throw std::invalid_argument(fmt::format("'{}': expected ID=HOST:PORT, with an ID of 1 or greater", text));
-  }
-  const std::string where = parse_member_address(text.substr(equals + 1)).to_string();
-  for (const auto& [other, address] : to) {
-    if (other == id) throw std::invalid_argument(fmt::format("node {} is listed twice: {} and {}", id, address, where));
-    if (address == where) {
-      throw std::invalid_argument(fmt::format("nodes {} and {} have the same address {}", other, id, where));
-    }
-  }
-  to.emplace(id, where);
-}
-
-/// Users put spaces after commas, and configuration files add line ends.
-std::string_view trimmed(std::string_view text) {
-  constexpr std::string_view spaces = " \t\r\n";
-  text.remove_prefix(std::min(text.find_first_not_of(spaces), text.size()));
-  text.remove_suffix(text.size() - (text.find_last_not_of(spaces) + 1));
-  return text;
-}
 
 std::string names_of(const std::map<node_id, std::string>& peers) {
   std::string names;
@@ -62,14 +36,7 @@ address parse_member_address(std::string_view text) {
 
 std::map<node_id, std::string> parse_peers(const std::vector<std::string>& lists) {
   std::map<node_id, std::string> peers;
-  for (std::string_view list : lists) {
-    for (bool more = true; more;) {
-      const std::size_t comma = list.find(',');
-      add_peer(trimmed(list.substr(0, comma)), peers);
-      more = comma != std::string_view::npos;
-      if (more) list.remove_prefix(comma + 1);
-    }
-  }
+  for (const std::string& list : lists) replicated::detail::add_members(list, &parse_member_address, peers);
   return peers;
 }
 

@@ -14,7 +14,8 @@ endforeach()
 
 # What needs no environment.
 add_library(prkdb_core STATIC ${core_sources})
-target_link_libraries(prkdb_core PUBLIC lockstep_examples_common PRIVATE absl::btree "${ROCKSDB_LIBRARY}" "${ZSTD_LIBRARY}")
+target_link_libraries(prkdb_core PUBLIC lockstep_examples_common lockstep_http
+                                 PRIVATE absl::btree "${ROCKSDB_LIBRARY}" "${ZSTD_LIBRARY}")
 get_directory_property(asio_settings COMPILE_DEFINITIONS)  # another project's files must agree on them
 target_compile_definitions(prkdb_core INTERFACE ${asio_settings})
 lockstep_join_files(prkdb_core)

@@ -6,4 +6,4 @@ endforeach()
 list(APPEND prkdb_node_sources prkdb/client.cpp prkdb/replication_manager.cpp)
 set(prkdb_kit_sources kit/exit_codes.cpp kit/logging.cpp kit/output.cpp kit/ready.cpp kit/terminal.cpp kit/utf8.cpp
                       kit/values.cpp)
-set(prkdb_monitoring_sources kit/http/http_listener.cpp kit/http/http_server.cpp)
+set(prkdb_monitoring_sources kit/http/http_server.cpp)

@@ -15,7 +15,7 @@ readme_command() { # WAY
 # Copies what a user gets with a release, less the tests and programs.
 copy_library() { # DIRECTORY
   mkdir -p "$1"
-  tar -C "$source" -c CMakeLists.txt LICENSE cmake include tests/mutants | tar -C "$1" -x
+  tar -C "$source" -c CMakeLists.txt LICENSE cmake components include tests/mutants | tar -C "$1" -x
 }
 
 # Copies the project that uses lockstep, with the README's programs.

@@ -24,8 +24,7 @@ class http_server::implementation {
  public:
   implementation(real::env& env, monitored of, const address& where)
       : env_(env), node_(std::move(of)), fed_(env.get_executor()), tasks_(env.get_executor()) {
-    const http_options options{
-        .encrypts = false, .max_body_bytes = 8 << 10, .max_connections = 512, .read_timeout = 10s};
+    const http_options& options = lockstep::detail::http::probe_options;
     try {
       listener_ = http_listener::open(
           env, where, [this](std::shared_ptr<http_exchange> with) { tasks_.spawn(answer(std::move(with))); }, options);

@@ -30,6 +30,12 @@ namespace detail {
 
 enum class starts : std::uint8_t { as_founder, by_joining };
 
+inline std::function<void(const member_event&)> event_printer(const cluster& group, node_id id) {
+  return [name = group.name + " " + std::to_string(id)](const member_event& it) {
+    if (it.is != member_event::about::snapshot) std::fprintf(stderr, "%s: %s\n", name.c_str(), it.text.c_str());
+  };
+}
+
 /// The options of a service's member, with its identity and the defaults filled in.
 template <class Engine>
 struct member_setup {
@@ -49,11 +55,7 @@ struct member_setup {
     if (with.listen.empty()) with.listen = group.members.at(id);
     if (with.listen == group.members.at(id)) certain_address = with.listen;
   }
-  void print_events() {
-    with.on_event = [name = group.name + " " + std::to_string(id)](const member_event& it) {
-      if (it.is != member_event::about::snapshot) std::fprintf(stderr, "%s: %s\n", name.c_str(), it.text.c_str());
-    };
-  }
+  void print_events() { with.on_event = event_printer(group, id); }
   [[nodiscard]] std::function<void(const std::string&)> warnings() const {
     return [on_event = with.on_event](const std::string& text) {
       if (on_event) on_event({member_event::about::own_trouble, true, text});

@@ -36,6 +36,7 @@ vcpkg_fixup_pkgconfig()
 # vcpkg's Asio and xxHash have CMake packages of their own.
 file(REMOVE "${package}/FindAsio.cmake" "${package}/FindxxHash.cmake")
 file(REMOVE_RECURSE "${CURRENT_PACKAGES_DIR}/share/doc")
-# The port does not depend on PrkDB's packages.
+# The port does not depend on the packages of the components program and prkdb.
+file(REMOVE_RECURSE "${package}/components" "${package}/lockstepProgram.cmake")
 file(REMOVE_RECURSE "${package}/prkdb" "${package}/lockstepPrkdb.cmake")
 vcpkg_install_copyright(FILE_LIST "${SOURCE_PATH}/LICENSE")

@@ -1,22 +1,22 @@
 // RESTinio parses requests and writes responses, on connections that lockstep accepts. RESTinio's own acceptor stops
 // for good at its first error, and leaves its sockets to child programs. The classes of restinio::impl that take its
 // place here are the same in versions 0.6.16 and 0.7.9.
-#include "kit/http/http_listener.hpp"
+#include "lockstep/http/listener.hpp"
 
-#include "kit/http/http_visit.hpp"
+#include "lockstep/http/visit.hpp"
 
 #include <lockstep/async/wait_list.hpp>
 
 #include <poll.h>
 #include <strings.h>
 #include <sys/socket.h>
-#include <asio/co_spawn.hpp>
-#include <asio/detached.hpp>
+#include LOCKSTEP_ASIO(asio/co_spawn.hpp)
+#include LOCKSTEP_ASIO(asio/detached.hpp)
 #include <restinio/helpers/http_field_parsers/accept-encoding.hpp>
 #include <restinio/http_server.hpp>
 #include <restinio/uri_helpers.hpp>
 
-namespace lockstep::examples {
+namespace lockstep::detail::http {
 namespace {
 
 using namespace std::chrono_literals;
@@ -100,23 +100,23 @@ class restinio_exchange final : public http_exchange {
     struct outcome {
       explicit outcome(const asio::any_io_executor& on) : known(on) {}
       wait_list known;
-      std::optional<std::error_code> error;
+      std::optional<error_code> error;
     };
     headers["X-Accel-Buffering"] = "no";  // nginx would hold the parts back
     if (verb() == "HEAD") {
       end_stream();
-      throw std::system_error(asio::error::eof);
+      throw system_error(asio::error::eof);
     }
     const auto executor = co_await this_coro::executor;
     const auto sent = std::make_shared<outcome>(executor);
-    send(std::move(part), [waiting = std::weak_ptr(sent)](const std::error_code& ec) {
+    send(std::move(part), [waiting = std::weak_ptr(sent)](const error_code& ec) {
       const auto told = waiting.lock();
       if (!told) return;
       told->error = ec;
       told->known.notify_all();
     });
     while (!sent->error) (void)co_await sent->known.wait();
-    if (*sent->error) throw std::system_error(*sent->error);
+    if (*sent->error) throw system_error(*sent->error);
   }
 
   void end_stream() override {
@@ -198,7 +198,7 @@ awaitable<void> refuse_and_close(real::stream over, std::shared_ptr<visit> in, s
       "\r\nContent-Type: application/json\r\nConnection: close\r\nContent-Length: " + std::to_string(content.size()) +
       "\r\n\r\n" + content;
   co_await asio::async_write(over, asio::buffer(bytes), use_awaitable);
-  std::error_code ignored;
+  error_code ignored;
   over.shutdown_send(ignored);
   for (bytes.resize(64 << 10); in->time_left > 0s;) co_await over.async_read_some(asio::buffer(bytes), use_awaitable);
 }
@@ -220,24 +220,24 @@ class http_socket {
     // No response is under way, since requests are taken one at a time. The handler keeps this object alive.
     constexpr std::string_view go_on = "HTTP/1.1 100 Continue\r\n\r\n";
     asio::async_write(stream_, asio::buffer(go_on.data(), go_on.size()),
-                      [this, into, handler = std::move(handler)](std::error_code, std::size_t) mutable {
+                      [this, into, handler = std::move(handler)](error_code, std::size_t) mutable {
                         read(into, std::move(handler));
                       });
   }
   template <class Buffers, class Handler>
   void async_write_some(const Buffers& from, Handler&& handler) {
     if (place_) place_->write_time_left = 2 * read_timeout_;
-    stream_.async_write_some(
-        from, [this, next = std::forward<Handler>(handler)](std::error_code ec, std::size_t size) mutable {
-          if (place_) place_->on_written(size);
-          next(ec, size);
-        });
+    stream_.async_write_some(from,
+                             [this, next = std::forward<Handler>(handler)](error_code ec, std::size_t size) mutable {
+                               if (place_) place_->on_written(size);
+                               next(ec, size);
+                             });
   }
 
   executor_type get_executor() { return stream_.get_executor(); }
   [[nodiscard]] bool is_open() const { return place_ != nullptr; }
-  void cancel(std::error_code& ec) { stream_.lowest_layer().cancel(ec); }
-  void shutdown(asio::socket_base::shutdown_type what, std::error_code& ec) {
+  void cancel(error_code& ec) { stream_.lowest_layer().cancel(ec); }
+  void shutdown(asio::socket_base::shutdown_type what, error_code& ec) {
     if (owes_refusal == 0) stream_.lowest_layer().shutdown(what, ec);
   }
   void close() {
@@ -265,7 +265,7 @@ class http_socket {
  private:
   template <class Handler>
   void read(asio::mutable_buffer into, Handler parse) {
-    stream_.async_read_some(into, [this, parse = std::move(parse)](std::error_code ec, std::size_t size) mutable {
+    stream_.async_read_some(into, [this, parse = std::move(parse)](error_code ec, std::size_t size) mutable {
       owes_refusal = ec ? 0 : 400;  // if the parser closes the connection
       const std::shared_ptr<visit> open = place_;
       reading = open.get();
@@ -460,10 +460,10 @@ class restinio_listener final : public http_listener {
 
 std::unique_ptr<http_listener> http_listener::open(real::env& in, const address& where, handler answer,
                                                    const http_options& options) {
-  std::error_code ec;
+  error_code ec;
   real::acceptor listening = in.listen(where, ec);
-  if (ec) throw std::system_error(ec, "cannot listen on " + where.to_string());
+  if (ec) throw system_error(ec, "cannot listen on " + where.to_string());
   return std::make_unique<restinio_listener>(in, std::move(listening), std::move(answer), options);
 }
 
-}  // namespace lockstep::examples
+}  // namespace lockstep::detail::http

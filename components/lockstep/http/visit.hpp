@@ -8,7 +8,7 @@
 #include <optional>
 #include <utility>
 
-namespace lockstep::examples {
+namespace lockstep::detail::http {
 
 /// One message's part of a sum that a listener's connections share. The destructor gives it back.
 class byte_share {
@@ -53,4 +53,4 @@ struct http_visit {
   std::optional<duration> write_time_left{};
 };
 
-}  // namespace lockstep::examples
+}  // namespace lockstep::detail::http

@@ -1,0 +1,148 @@
+#include "lockstep/program.hpp"
+
+#include "lockstep/http/listener.hpp"
+
+#include <lockstep/run.hpp>
+#include <lockstep/service/detail/member_list.hpp>
+#include <lockstep/tls.hpp>
+
+#include <CLI/CLI.hpp>
+
+#include <iostream>
+
+namespace lockstep {
+
+namespace {
+
+namespace http = detail::http;
+
+awaitable<void> print_text(std::string text) {
+  std::cout << text;
+  co_return;
+}
+
+address peer_address(std::string_view text) {
+  const std::optional<address> found = address::parse(text);
+  if (found && (found->is_unix() || found->port != 0)) return *found;
+  throw std::invalid_argument("--peer '" + std::string(text) + "': expected HOST:PORT or unix:PATH");
+}
+
+}  // namespace
+
+class service_program_base::implementation {
+ public:
+  implementation(service_program_base& of, replicated::cluster defaults) : program_(of), at_{std::move(defaults)} {
+    root.fallthrough()->require_subcommand(0, 1);
+    root.footer("TLS: --tls-cert FILE --tls-key FILE --tls-ca FILE, or LOCKSTEP_TLS_CERT, _KEY and _CA");
+    root.add_option("--cluster", at_.group.name, "The group's name")->envname("LOCKSTEP_CLUSTER");
+    root.add_option("--peer", peers_, "The members: 1=HOST:PORT,2=HOST:PORT,...")->envname("LOCKSTEP_PEERS");
+
+    const command action = [this](real::env& env, const replicated::cluster&, const program_arguments& given) {
+      at_.id = given.number(0);
+      return run_member(env);
+    };
+    CLI::App& member = add("member", {"ID"}, "Runs a member until SIGTERM or SIGINT", action);
+    member.get_option("ID")->envname("LOCKSTEP_ID");
+    member.add_option("--data-dir", at_.directory, "Its directory [CLUSTER-ID]")->envname("LOCKSTEP_DATA_DIR");
+    member.add_option("--listen", of.member_options.listen, "HOST:PORT to listen on [its address in --peer]")
+        ->envname("LOCKSTEP_LISTEN");
+    member.add_option("--http", http_, "HOST:PORT for /healthz, /readyz and /metrics")->envname("LOCKSTEP_HTTP");
+    member.add_flag("--join", at_.joins, "Wait to be added to a running group")->envname("LOCKSTEP_JOIN");
+    member
+        .add_option("--operators", of.member_options.operators.names,
+                    "The certificates that may change members, move the lead or take backups [operator]")
+        ->delimiter(',')
+        ->allow_extra_args(false)
+        ->envname("LOCKSTEP_OPERATORS");
+  }
+
+  CLI::App& add(const std::string& name, const std::vector<std::string>& arguments, const std::string& help,
+                command action) {
+    CLI::App& added = *root.add_subcommand(name, help);
+    entry& kept = commands_[&added] = {std::move(action), program_arguments(arguments.size())};
+    for (std::size_t i = 0; i < arguments.size(); ++i) added.add_option(arguments[i], kept.given[i])->required();
+    return added;
+  }
+
+  awaitable<void> start(real::env& env, const program_arguments& given) {
+    try {
+      root.parse(std::vector<std::string>(given.rbegin(), given.rend()));
+      if (root.get_subcommands().empty()) throw CLI::RequiredError("a command");
+    } catch (const CLI::CallForHelp&) {
+      return print_text(root.help());
+    } catch (const CLI::ParseError& error) {
+      throw std::invalid_argument(std::string(error.what()) + "; see --help");
+    }
+    if (root.count("--peer") != 0) {
+      at_.group.members.clear();
+      replicated::detail::add_members(peers_, &peer_address, at_.group.members);
+    }
+    const entry& chosen = commands_.at(root.get_subcommands().front());
+    return chosen.action(env, at_.group, chosen.given);
+  }
+
+  CLI::App root;
+
+ private:
+  struct entry {
+    command action;
+    program_arguments given;
+  };
+
+  awaitable<void> run_member(real::env& env) {
+    replicated::member_options& with = program_.member_options;
+    if (env.encrypted_by() && with.operators.names.empty()) with.operators.names.emplace_back("operator");
+    if (!with.on_event) with.on_event = replicated::detail::event_printer(at_.group, at_.id);
+    replicated::detail::crash_note::print_on_crash();
+    const auto answer = [this, &env](const std::shared_ptr<http::http_exchange>& asked) { answer_probe(env, *asked); };
+    std::unique_ptr<http::http_listener> probes;
+    if (!http_.empty()) probes = http::http_listener::open(env, address(http_), answer, http::probe_options);
+    co_await program_.run_member(env, at_);
+  }
+
+  void answer_probe(real::env& env, http::http_exchange& asked) const {
+    asked.headers["Content-Type"] = "text/plain; version=0.0.4; charset=utf-8";
+    if (asked.verb() != "GET" && asked.verb() != "HEAD") {
+      asked.headers["Allow"] = "GET, HEAD";
+      return asked.respond(405, "GET only\n");
+    }
+    const std::string path = asked.target().substr(0, asked.target().find('?'));
+    if (path == "/healthz") return asked.respond(200, "ok\n");
+    if (path != "/readyz" && path != "/metrics") return asked.respond(404, "not found\n");
+    const auto member = program_.probed_.lock();
+    if (!member) return asked.respond(503, "this node is starting\n");
+    if (path == "/metrics") return asked.respond(200, member->metrics_text());
+    if (env.encrypted_by()) (void)env.encrypted_by()->expiry();  // finds a renewal, though no client may connect now
+    const std::string why = member->not_ready();
+    asked.respond(why.empty() ? 200 : 503, (why.empty() ? "ready" : why) + "\n");
+  }
+
+  service_program_base& program_;
+  placement at_;
+  std::string peers_, http_;
+  std::map<const CLI::App*, entry> commands_;
+};
+
+service_program_base::service_program_base(replicated::cluster defaults, std::string shape)
+    : implementation_(std::make_unique<implementation>(*this, std::move(defaults))) {
+  add_command("shape", {}, "Prints the service's types",
+              [text = std::move(shape)](auto&&...) { return print_text(text); });
+}
+
+service_program_base::~service_program_base() = default;
+
+void service_program_base::add_command(const std::string& name, const std::vector<std::string>& arguments,
+                                       const std::string& help, command action) {
+  implementation_->add(name, arguments, help, std::move(action));
+}
+
+CLI::App& service_program_base::flags() noexcept { return implementation_->root; }
+
+int service_program_base::run(int argc, const char* const* argv) {
+  if (argc > 0) flags().name(argv[0]);
+  return lockstep::run(argc, argv, [this](real::env& env, const program_arguments& given) {
+    return implementation_->start(env, given);
+  });
+}
+
+}  // namespace lockstep
