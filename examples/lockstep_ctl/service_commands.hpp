@@ -8,8 +8,8 @@
 #include <functional>
 #include <string>
 
+#include "kit/json/json_values.hpp"
 #include "lockstep_ctl/commands.hpp"
-#include "lockstep_ctl/json_values.hpp"
 
 namespace lockstep::ctl {
 

@@ -33,6 +33,8 @@ struct dump_arguments {
   std::optional<std::uint64_t> limit;
   bool follow = false;  ///< keep printing new records
   payload_style payload = payload_style::text;
+  bool typed = false;                ///< decode the records of a service
+  std::string shape_file;            ///< its types; empty: those in its directory
   std::uint64_t preview_bytes = 64;  ///< 0: all
   output_format output = output_format::text;
 };

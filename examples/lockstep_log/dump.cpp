@@ -6,6 +6,7 @@
 
 #include "commands.hpp"
 #include "kit/converse.hpp"
+#include "service_records.hpp"
 #include "show.hpp"
 
 namespace lockstep::examples {
@@ -14,8 +15,10 @@ namespace {
 /// Prints the records in the range and remembers where it stopped.
 class record_printer {
  public:
-  explicit record_printer(const dump_arguments& arguments)
-      : arguments_(arguments), next_(arguments.from.value_or(1)), end_(arguments.to) {}
+  record_printer(const dump_arguments& arguments, const log_location& log)
+      : arguments_(arguments), next_(arguments.from.value_or(1)), end_(arguments.to) {
+    if (arguments.typed || !arguments.shape_file.empty()) service_.emplace(arguments, log.path());
+  }
 
   /// Without --to, the range ends with the record that was the last one when printing began. Otherwise a fast writer
   /// would keep it going forever.
@@ -25,8 +28,13 @@ class record_printer {
 
   /// @return false when nothing more is wanted.
   bool operator()(const record& found) {
+    const nlohmann::ordered_json typed = service_ ? service_->decode(found) : nullptr;
     if (arguments_.output == output_format::json) {
-      write_out(json_of(found, arguments_.payload).dump() + "\n");
+      nlohmann::ordered_json line = json_of(found, arguments_.payload);
+      if (!typed.is_null()) line["service"] = typed;
+      write_out((typed.is_null() ? line.dump() : json_text(line)) + "\n");
+    } else if (!typed.is_null()) {
+      write_out(text_of(found, payload_style::none, 0) + " " + json_text(typed) + "\n");
     } else {
       write_out(text_of(found, arguments_.payload, arguments_.preview_bytes) + "\n");
     }
@@ -49,6 +57,7 @@ class record_printer {
 
  private:
   const dump_arguments& arguments_;
+  std::optional<service_records> service_;
   index_t next_;
   std::optional<index_t> end_;
   std::uint64_t printed_ = 0;
@@ -100,7 +109,7 @@ exit_code run_dump(const dump_arguments& arguments) {
   }
   const log_location location(arguments.directory);
   file_reader files;
-  record_printer printer(arguments);
+  record_printer printer(arguments, location);
   if (arguments.follow) return run_follow(arguments, location.path(), printer);
   verify_options options;
   options.depth = verify_depth::tail;

@@ -32,6 +32,7 @@ void add_dump(program& p, dump_arguments& dumping) {
                              {{"all of it", "lockstep-log dump /var/lib/me/log"},
                               {"a range, payloads whole", "lockstep-log dump D --from 100 --to 120 --preview 0"},
                               {"what is written from now on", "lockstep-log dump D --follow --from 1000"},
+                              {"the requests of a service", "lockstep-log dump bank-1/log --typed"},
                               {"for a script", "lockstep-log dump D -o json | jq .index"}},
                              [&] { return run_dump(dumping); });
   add_option(dump, "DIR", dumping.directory, "The log's directory, or a file of saved records")->required();
@@ -44,6 +45,8 @@ void add_dump(program& p, dump_arguments& dumping) {
       ->default_str("text");
   add_size(dump, "--preview", dumping.preview_bytes,
            "How much of a payload a line of text shows, 0 for all [64]. JSON shows all");
+  add_flag(dump, "--typed", dumping.typed, "Print a service's records as JSON, by its types");
+  add_path(dump, "--shape", dumping.shape_file, "Like --typed, with the types in this file");
   add_output(dump, dumping.output);
 }
 

@@ -1,4 +1,4 @@
-#include "lockstep_ctl/json_values.hpp"
+#include "kit/json/json_values.hpp"
 
 #include <fmt/format.h>
 
