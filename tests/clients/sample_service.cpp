@@ -4,6 +4,9 @@
 #include <lockstep/service.hpp>
 
 #include "samples.hpp"
+#ifdef SAMPLE_HAS_PROGRAM
+#include "sample_program.hpp"
+#endif
 
 using namespace lockstep;
 
@@ -104,6 +107,11 @@ using service = decltype(with_samples(std::make_index_sequence<std::tuple_size_v
 }  // namespace new_release
 
 int main(int argc, char** argv) {
+#ifdef SAMPLE_HAS_PROGRAM
+  if (argc > 2 && std::string_view(argv[1]) == "program") {
+    return samples::run_program<old_release::bank, old_release::add, ::get>(argc - 2, argv + 2);
+  }
+#endif
   return run(argc, argv, [](real::env& env, const program_arguments& given) {
     raft::cluster cluster("sample", {});
     for (node_id id = 1; id + 1 < given.size(); ++id) cluster.members[id] = given[id + 1];
