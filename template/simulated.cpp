@@ -1,10 +1,10 @@
-// The service under crashes, partitions and failing disks. Each seed is one run, which can be repeated exactly.
+// The service through faults, ended sessions, skipped time, a new member and a restore. Each seed is one run, which
+// can be repeated exactly.
 #include <lockstep/sim.hpp>
 #include <lockstep/sim/guard.hpp>
-#include <lockstep/sim/service.hpp>
+#include <lockstep/sim/lifetime.hpp>
 
 #include <iostream>
-#include <memory>
 
 #include "service.hpp"
 
@@ -13,12 +13,11 @@ using namespace std::chrono_literals;
 
 namespace {
 
-// Counts on a counter of its own, so it knows what each answer must be. After a crash it takes a new one.
-awaitable<void> count_up(sim::env& env, raft::cluster cluster, std::shared_ptr<std::uint64_t> rounds) {
-  app::service::client client(env, cluster);
+// Each visit counts on a new counter, so it knows what each answer must be.
+awaitable<void> count_up(sim::env& env, app::service::client<sim::env>& client) {
   const app::add one{std::to_string(env.random()), 1};
   const app::get same{one.name};
-  for (std::uint64_t expected = 1;; ++expected, ++*rounds) {
+  for (std::uint64_t expected = 1; expected <= 5; ++expected) {
     const std::uint64_t added = co_await client.apply(one);
     sim::simulation::require(added == expected, "a request was lost, or applied twice");
     const std::uint64_t seen = co_await client.read(same);
@@ -27,19 +26,7 @@ awaitable<void> count_up(sim::env& env, raft::cluster cluster, std::shared_ptr<s
   }
 }
 
-void scenario(sim::simulation& run) {
-  const sim::service_group group = sim::add_service<app::service>(run);
-  const auto rounds = std::make_shared<std::uint64_t>();
-  sim::node& client = run.add("client", [=](sim::env& env) { return count_up(env, group.cluster(), rounds); });
-  sim::fault_plan_options faults;
-  faults.lasts = 20s;
-  run.chaos(faults);
-  run.calm();
-  const std::uint64_t before = *rounds;
-  run.require(run.in().run_until([&] { return *rounds > before; }, 60s), "the service does not recover");
-  client.crash();
-  group.require_equal_states();
-}
+void scenario(sim::simulation& run) { sim::lifetime<app::service>(run, count_up); }
 
 }  // namespace
 
