@@ -6,8 +6,8 @@
 
 namespace lockstep::raft::test {
 
-template <template <class...> class Engine, class Other, class... Parts>
-Engine<Parts...> rebound(basic_service<Other, Parts...>);
+template <template <class...> class Engine, class... Parts>
+Engine<Parts...> rebound(service<Parts...>);
 template <template <class...> class Engine, class Service>
 using under = decltype(rebound<Engine>(Service()));
 

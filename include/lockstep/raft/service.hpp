@@ -76,8 +76,8 @@ struct service_engine {
 
 }  // namespace detail
 
-/// `service<State, Requests...>`; see replicated::basic_service.
-template <class... StateAndRequests>
-using service = basic_service<detail::service_engine, StateAndRequests...>;
+/// See replicated::basic_service.
+template <class State, class... Requests>
+struct service : replicated::basic_service<service<State, Requests...>, detail::service_engine, State, Requests...> {};
 
 }  // namespace lockstep::raft

@@ -107,7 +107,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   [[nodiscard]] basic_node<Env>& node() noexcept { return member_->node(); }
 
  private:
-  friend detail::service_engine<Env>;
+  friend class detail::service_engine<Env>;
   using about = replicated::member_event::about;
 
   // Takes a snapshot in place of records that differ from it, but truncates nothing on the word of a source that may no

@@ -36,9 +36,9 @@ awaitable<T> read_snapshot(snapshot_source& from) {
   return detail::state_snapshots<T>::read(from);
 }
 
-/// Use raft::service, sequencer::service or shipping::service. A request in the list may be wrapped in `numbered` or
-/// `retired`.
-template <class Engine, class State, class... Requests>
+/// The base of raft::service, sequencer::service and shipping::service. A request in the list may be wrapped in
+/// `numbered` or `retired`.
+template <class Service, class Engine, class State, class... Requests>
 struct basic_service {
   using engine = Engine;
   /// raft::node_options, sequencer::state_options or shipping::member_options.
@@ -65,10 +65,10 @@ struct basic_service {
 
   /// See service_client.
   template <environment Env>
-  class client : public service_client<Env, basic_service> {
+  class client : public service_client<Env, Service> {
    public:
     client(Env& env, const cluster& of, client_options options = client_options())
-        : service_client<Env, basic_service>(env, of, std::move(options)) {}
+        : service_client<Env, Service>(env, of, std::move(options)) {}
   };
   template <environment Env>
   client(Env&, const cluster&) -> client<Env>;
@@ -103,21 +103,21 @@ struct basic_service {
   /// Opens a founding member as an object, which prints nothing. Its run() then does what member() does.
   /// @param state  must outlive the member. It must be the initial state, unless it is on disk (stored_machine).
   template <environment Env>
-  static awaitable<std::unique_ptr<service_member<Env, basic_service>>> open(Env& env, const cluster& of, node_id id,
-                                                                             State& state, std::string directory = {},
-                                                                             engine_options options = engine_options(),
-                                                                             member_options with = member_options()) {
-    return service_member<Env, basic_service>::open(
+  static awaitable<std::unique_ptr<service_member<Env, Service>>> open(Env& env, const cluster& of, node_id id,
+                                                                       State& state, std::string directory = {},
+                                                                       engine_options options = engine_options(),
+                                                                       member_options with = member_options()) {
+    return service_member<Env, Service>::open(
         env, state,
         setup_type(of, id, std::move(directory), std::move(options), std::move(with), detail::starts::as_founder));
   }
 
   /// Like open(), for a node that joins an existing group; see join().
   template <environment Env>
-  static awaitable<std::unique_ptr<service_member<Env, basic_service>>> open_to_join(
+  static awaitable<std::unique_ptr<service_member<Env, Service>>> open_to_join(
       Env& env, const cluster& of, node_id id, State& state, std::string directory = {},
       engine_options options = engine_options(), member_options with = member_options()) {
-    return service_member<Env, basic_service>::open(
+    return service_member<Env, Service>::open(
         env, state,
         setup_type(of, id, std::move(directory), std::move(options), std::move(with), detail::starts::by_joining));
   }

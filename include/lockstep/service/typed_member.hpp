@@ -157,7 +157,8 @@ class service_member {
   [[nodiscard]] untyped_member& untyped() noexcept { return *member_; }
 
  private:
-  friend Service;
+  template <class, class, class, class...>
+  friend struct basic_service;
 
   service_member(Env& env, state_type& state, const detail::member_setup<engine>& setup)
       : env_(env), machine_(state), listen_(setup.with.listen), certain_address_(setup.certain_address) {}

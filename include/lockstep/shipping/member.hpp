@@ -97,7 +97,7 @@ class basic_member final : basic_program<Env> {
   [[nodiscard]] basic_node<Env>& node() noexcept { return node_; }
 
  private:
-  friend detail::service_engine<Env>;
+  friend class detail::service_engine<Env>;
   using about = replicated::member_event::about;
 
   static awaitable<std::unique_ptr<basic_member>> open_erased(

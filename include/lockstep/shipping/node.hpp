@@ -148,7 +148,7 @@ class basic_node : detail::source_checks {
   [[nodiscard]] const detail::following<Env>& following() const noexcept { return *following_; }
 
  private:
-  friend detail::service_engine<Env>;
+  friend class detail::service_engine<Env>;
   using about = replicated::member_event::about;
   using last_role = detail::last_role;
   using room_claim = typename detail::own_room<Env>::claim;

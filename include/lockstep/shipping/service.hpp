@@ -107,10 +107,11 @@ class service_engine final : public replicated::detail::fixed_engine<Env> {
 
 }  // namespace detail
 
-/// `service<State, Requests...>`; see replicated::basic_service.
-template <class... StateAndRequests>
-using service =
-    replicated::basic_service<replicated::detail::fixed_service_engine<detail::service_engine, member_options>,
-                              StateAndRequests...>;
+/// See replicated::basic_service.
+template <class State, class... Requests>
+struct service
+    : replicated::basic_service<service<State, Requests...>,
+                                replicated::detail::fixed_service_engine<detail::service_engine, member_options>, State,
+                                Requests...> {};
 
 }  // namespace lockstep::shipping

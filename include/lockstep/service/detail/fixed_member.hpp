@@ -50,7 +50,7 @@ class fixed_member : member_sessions<Machine>, public basic_serving_member<Env> 
   }
 };
 
-/// The first argument of basic_service.
+/// The `Engine` of basic_service.
 template <template <environment> class Engine, class Options>
 struct fixed_service_engine {
   using options = Options;
