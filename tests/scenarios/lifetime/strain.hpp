@@ -89,7 +89,10 @@ inline void send_long_record(site& in) {
     restart_leader(in);
   }
   limit_links(0);
-  await_burst(in);
+  in.insist("a long record does not arrive", [&in] {  // on lasting slow links it may only begin now
+    in.check.excuse_pause();
+    return in.users.ordered ? "its call has not ended" : "";
+  });
 }
 
 /// All disks fill together. Reads go on, also after an election.
