@@ -130,6 +130,34 @@ void disturb(site& in) {
   in.check.excuse_delays(in.run.in().elapsed() + faults.lasts + faults.longest);
 }
 
+// Single draws meet these sequences only once in thousands of seeds.
+void begin_with_rare_sequence(site& in) {
+  sim::random_stream random = in.run.random("sequence");
+  if (!random.chance(is_small(in) ? 0.3 : 0.08)) return;
+  in.run.tell("a rare sequence");
+  if (is_small(in)) {
+    in.users.may_write = false;
+    grow(in);
+    lose_tails(in);
+  } else if (random.chance(0.5)) {
+    in.users.may_write = false;
+    in.pass(1s);
+    take_snapshots(in);
+    lose_tails(in);
+  } else {
+    take_snapshots(in);
+    retire(in, *in.members().front());
+    grow(in);
+    in.secure();
+    remove_old_code(in);
+    in.secure();
+    machine& victim = draw_victim(in, in.members());
+    victim.kill();
+    lose_snapshots(in, victim);
+    start_alone(in, victim, nullptr);
+  }
+}
+
 // A seed keeps to a few procedures, so that they meet often.
 void live(site& in) {
   sim::random_stream random = in.run.random("life");
@@ -176,6 +204,7 @@ void run(sim::simulation& of) {
   of.keep(in);
   draw_lasting_strain(*in);
   found(*in);
+  begin_with_rare_sequence(*in);
   live(*in);
   require_service(*in);
 }

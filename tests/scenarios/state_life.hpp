@@ -44,7 +44,8 @@ class life : public group<Way> {
  protected:
   explicit life(sim::simulation& run) : run_(run), random_(run.random("life")) {
     Way::log_of(options) = drawn_log_options(run.random("log options"));
-    Way::log_of(options).segment_bytes = 8192;
+    // Within its first segment, a log can rewind past its snapshot.
+    Way::log_of(options).segment_bytes = run.random("segments").chance(0.15) ? 128 << 10 : 8192;
     options.snapshots.snapshot_after_records = random_.chance(0.2) ? 0 : 5 + random_.below(100);
     options.snapshots.keep_log_bytes = random_.chance(0.5) ? 1 : 16 << 10;
     options.snapshots.piece_bytes = std::size_t{256} << random_.below(8);
