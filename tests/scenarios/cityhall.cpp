@@ -49,6 +49,9 @@ awaitable<void> serve_once(sim::env& on, city& in, std::size_t number) {
     sim::simulation::require(
         !text.starts_with("changes are refused") || !is_well(in.stores[number]->clients().health()),
         "a leader that rejects changes reports that it is healthy");
+    const bool keeps_all = in.stores[number] && in.options.snapshots.keep_log_bytes == UINT64_MAX;
+    sim::simulation::require(!keeps_all || in.stores[number]->replication().log().base().index == 0,
+                             "a node has replaced a log that it was told to keep by a snapshot");
   };
   const auto kept = on.on().storage.bytes("/data/snapshot", sim::view::cached);
   node self(on, std::move(settings), events);

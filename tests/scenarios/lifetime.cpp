@@ -146,8 +146,10 @@ void begin_with_rare_sequence(site& in) {
     lose_tails(in);
   } else {
     take_snapshots(in);
-    retire(in, *in.members().front());
-    grow(in);
+    machine& unaware = *in.members().front();
+    in.stop(unaware);
+    in.remove(unaware);
+    if (is_small(in)) (void)bring_in(in, in.at(machine_count), false);
     in.secure();
     remove_old_code(in);
     in.secure();
