@@ -154,7 +154,7 @@ double echoes_per_second(std::size_t count, std::size_t bytes, double seconds) {
   std::vector<std::unique_ptr<other_process>> others;
   for (std::size_t i = 1; i != group_size; ++i) {
     auto [here, there] = tcp_pair();
-    others.push_back(std::make_unique<other_process>("echo", [&](node& on) { return send_back(on, there); }));
+    others.push_back(std::make_unique<other_process>("echo", [&end = there](node& on) { return send_back(on, end); }));
     ends.push_back(std::move(here));
   }
   double found = 0;
