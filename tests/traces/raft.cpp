@@ -1,7 +1,7 @@
 // The commands and the output of the raft_*.txt traces.
 #include "trace.hpp"
 
-#include "../service/cluster.hpp"
+#include "../raft/cluster.hpp"
 
 #include <array>
 
