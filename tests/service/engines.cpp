@@ -113,6 +113,23 @@ TEST_P(service_engines, a_forced_transfer_after_a_restore_begins_a_history) {
   EXPECT_FALSE(get(stale.next()).change);
 }
 
+TEST_P(service_engines, a_restored_leader_that_starts_first_takes_the_later_writes) {
+  shipping_options().min_followers = 0;
+  start<counting>();
+  (void)add();
+  sim::node& first = group.member(leader());
+  sim::disk copy = first.storage.process_crash();
+  (void)add();
+  run.in().run_for(1s);
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).crash();
+  first.storage = std::move(copy);
+  first.start();
+  run.in().run_for(3s);
+  run.calm();
+  run.in().run_for(10s);
+  EXPECT_EQ(add().total, 3U);
+}
+
 TEST_P(service_engines, the_directory_of_an_untyped_member_is_refused) {
   run.run(group.member(1), GetParam() == "shipping"
                                ? write_untyped<shipping::basic_member<sim::env>, shipping::member_options>

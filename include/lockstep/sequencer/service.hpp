@@ -48,9 +48,8 @@ class service_engine final : public replicated::detail::fixed_engine<Env> {
     now.has_state = snapshots().is_in_step();
     return now;
   }
-  [[nodiscard]] bool may_lack_records() override {
-    return !member_->options_.quorum_acks && member_->at().epoch != member_->node().core().epoch();
-  }
+  [[nodiscard]] bool has_written() override { return member_->at().epoch == member_->node().core().epoch(); }
+  [[nodiscard]] bool may_lack_records() override { return !member_->options_.quorum_acks; }
 
   // Not say(), which would take the record to the next leader.
   bool append(bytes_view record) override {

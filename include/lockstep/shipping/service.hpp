@@ -57,12 +57,14 @@ class service_engine final : public replicated::detail::fixed_engine<Env> {
     }
     return now;
   }
-  // An epoch without a record may have lost records too, and its leader has not lived to say so.
+  [[nodiscard]] index_t empty_epochs() const {
+    const history known = member_->node().store().summarize();
+    return known.last.index - known.last_write.index;
+  }
+  [[nodiscard]] bool has_written() override { return empty_epochs() == 0; }
+  // An earlier epoch without a record may have lost records too, and its leader has not lived to say so.
   [[nodiscard]] bool may_lack_records() override {
-    basic_node<Env>& own = member_->node();
-    const history known = own.store().summarize();
-    const index_t empty_epochs = known.last.index - known.last_write.index;
-    return empty_epochs > 1 || (empty_epochs == 1 && own.lossless_epoch_ != known.last.epoch);
+    return empty_epochs() > 1 || member_->node().lossless_epoch_ != member_->at().epoch;
   }
 
   bool append(bytes_view record) override {

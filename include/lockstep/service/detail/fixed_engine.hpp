@@ -84,7 +84,9 @@ class fixed_engine : public basic_engine<Env> {
   [[nodiscard]] virtual member_role current_role() const = 0;
   [[nodiscard]] virtual std::string not_ready() = 0;
   [[nodiscard]] virtual std::string member_metrics() = 0;
-  /// Whether this leader, which has applied its whole log, may lack records that a client has seen.
+  /// Whether this leader, which has applied its whole log, has written a record in its term.
+  [[nodiscard]] virtual bool has_written() = 0;
+  /// If not: whether it may lack records that a client has seen.
   [[nodiscard]] virtual bool may_lack_records() = 0;
   /// Appends the record now, or never. @pre this member leads.
   virtual bool append(bytes_view record) = 0;

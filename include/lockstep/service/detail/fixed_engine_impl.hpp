@@ -123,8 +123,10 @@ awaitable<void> fixed_engine<Env>::follow_role() {
 
 template <environment Env>
 awaitable<void> fixed_engine<Env>::establish(std::uint64_t tenure) {
-  if (leads_in(tenure)) {
-    const bool begins_history = machine_.table->group() == 0 || may_lack_records();
+  if (leads_in(tenure) && has_written() && checked().room().copies() == 1) {
+    established_in_ = tenure;  // on an older disk, a needless record would conflict with the followers' logs
+  } else if (leads_in(tenure)) {
+    const bool begins_history = machine_.table->group() == 0 || (!has_written() && may_lack_records());
     const std::string record = begins_history ? next_history(*machine_.table, env_.random()) : std::string();
     const group_answer done = co_await propose(as_bytes(record), duration::max());
     if (done.ok()) established_in_ = tenure;
