@@ -269,9 +269,13 @@ awaitable<void> commands::transfer() {
   raft::group_answer begun = raft::detail::answer_of(raft::transfer_method, got.status, got.result.view());
   if (begun.error == errc::not_leader) begun = co_await route_.ask(raft::transfer_method, request.view(), deadline_);
   require_ok(begun);
-  if (!begun.result.empty())
-    co_return print_done(fmt::format("node {} leads; {}", given_.node, as_text(begun.result.view())));
-  group = co_await find_group();
+  if (got.status.ok() || !begun.result.empty()) {
+    const raft::member_view seen = co_await look_at(successor);
+    std::string text = fmt::format("node {} leads term {}", given_.node, seen.term);
+    if (given_.is_forced || !begun.result.empty()) text += "; all sessions have ended";
+    if (!begun.result.empty()) text += fmt::format("; {}", as_text(begun.result.view()));
+    co_return print_done(text);
+  }
   for (const time_point until = std::min(deadline_, env_.now() + 5s); group.leader != given_.node;) {
     if (env_.now() >= until)
       throw exit_error(exit_code::negative, fmt::format("node {} did not take over", given_.node));

@@ -34,7 +34,7 @@ class Engines(GroupCase):
 
     def test_the_sequencer_fails_over_without_a_gap(self) -> None:
         self.begin("sequencer")
-        self.expect_refusal("highest id", "transfer", "1")
+        self.expect_refusal("takes no transfers", "transfer", "1")
         self.kill(self.leader())
         self.add(2)
         self.assertEqual(self.watch.poll(60).value, {"now": 2})
@@ -51,7 +51,7 @@ class Engines(GroupCase):
         self.assertEqual(self.caller.read("get", who="ann"), 2)
         self.add(3)
         self.assertEqual(self.watch.poll(60).value, {"now": 3})
-        self.assertIn("node 1 leads", self.ctl("transfer", "1", "--force"))
+        self.assertIn("node 1 leads term 4; all sessions have ended", self.ctl("transfer", "1", "--force"))
 
 
 if __name__ == "__main__":

@@ -159,9 +159,12 @@ TEST_P(service_engines, what_only_raft_can_do_is_refused_with_the_reason) {
   EXPECT_THAT(get(client.untyped().change({change_type::remove, 2, ""}, 5s)).message(), HasSubstr("members are fixed"));
   EXPECT_THAT(failure_of<system_error>(client.untyped().back_up("/backup", 5s)).what(), HasSubstr("only Raft"));
   EXPECT_THAT(get(client.untyped().transfer(2, 5s)).message(),
-              HasSubstr(GetParam() == "shipping" ? "ok" : "highest id"));
+              HasSubstr(GetParam() == "shipping" ? "ok" : "takes no transfers"));
   EXPECT_EQ(add().session, first.session) << "a handover loses nothing";
   EXPECT_THROW(get(tally::service<shipping::service>::join(visitor(), group.cluster(), 1)), std::invalid_argument);
+  shipping_options().min_followers = 3;
+  EXPECT_THROW(get(tally::service<shipping::service>::member(visitor(), group.cluster(), 1, "", shipping_options())),
+               std::invalid_argument);
 }
 
 TEST_P(service_engines, a_burst_takes_the_time_of_its_bytes) {

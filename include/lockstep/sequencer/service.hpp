@@ -72,8 +72,7 @@ class service_engine final : public replicated::detail::fixed_engine<Env> {
   }
   awaitable<group_answer> take_lead(bool forces, duration limit) override {
     if (!member_->leads()) {
-      co_return replicated::detail::refused_answer(
-          "the sequencer elects the highest id that is up, and takes no transfers");
+      co_return replicated::detail::refused_answer("the sequencer elects its leader by itself, and takes no transfers");
     }
     if (!forces) co_return group_answer();
     co_return co_await this->begin_history(limit);

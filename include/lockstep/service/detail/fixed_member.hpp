@@ -62,6 +62,11 @@ struct fixed_service_engine {
 
   static void place(options& own, const cluster& group, node_id id, starts how) {
     if (how == starts::by_joining) throw std::invalid_argument(fixed_members_text);
+    if constexpr (has_promotions<options>) {
+      if (own.min_followers >= group.members.size()) {
+        throw std::invalid_argument("min_followers must be less than the number of members");
+      }
+    }
     own.id = id;
     own.members.clear();
     for (const auto& [each, where] : group.members) own.members.emplace(each, address(where));
