@@ -101,7 +101,8 @@ awaitable<group_answer> basic_leader_route<Env>::keep_asking(std::uint32_t metho
     const bool is_lost = answer.error == errc::not_leader || answer.error == errc::timed_out;
     const bool insists = answer.is_busy && (doubtful || answer.is_queue_full || deadline == time_point::max());
     bool retries = (is_lost || insists) && env_.now() < deadline;
-    if (retries) note_detour(answer.text);
+    if (retries) ++detours_;
+    if (retries && answer.error == errc::not_leader) why_lost_ = answer.text;  // a busy leader times out too
     if (!is_lost) why_lost_.reset();
     if (retries) retries = co_await find_leader(deadline);
     if (retries && env_.now() < deadline) continue;
