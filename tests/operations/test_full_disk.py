@@ -161,7 +161,8 @@ class FullDisk(Case):
         for number in range(45):  # small files travel in the log
             system.try_put(f"small-{number}", noise(100_000))
         until(lambda: NO_SPACE in system.log(1))
-        self.assertIn(f"skipped, {NO_SPACE}", system.answer(f"live_ctl --endpoints {system.nodes()} status"))
+        status = system.answer(f"live_ctl --endpoints {system.nodes()} status")
+        self.assertRegex(status, f"(skipped,|cannot append to log .*:) {NO_SPACE}")  # whichever has met it first
         self.make_room(system)
 
     def test_live_files_stays_ready_at_the_reserve(self) -> None:
