@@ -122,9 +122,9 @@ void core<Log>::append_records(const message& in) {
   }
   matched_ = std::max({matched_, end, std::min(commit_, last_index_)});
   // An append that only passes on a commit needs no answer. A probe does, and looks the same only if the leader has
-  // noticed a lost connection first. It is then repeated after the next heartbeat.
-  const bool is_only_commit =
-      in.records.empty() && in.commit > known_commit_ && acknowledged_ != 0 && acknowledged_ == acknowledgeable();
+  // noticed a lost connection first. It is then repeated after each heartbeat, until the commit rests or has passed it.
+  const bool is_only_commit = in.records.empty() && in.commit > known_commit_ && in.commit <= in.at.index &&
+                              acknowledged_ != 0 && acknowledged_ == acknowledgeable();
   known_commit_ = std::max(known_commit_, in.commit);
   follow_commit();
   if (effects_.append.empty() && !is_only_commit) acknowledge(in.from);  // persisted() acknowledges new records
