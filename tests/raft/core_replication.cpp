@@ -74,6 +74,18 @@ TEST(raft_replication, an_append_that_only_passes_on_a_commit_is_not_answered_bu
   EXPECT_TRUE(c.take(message_type::append_response, 2, 1)) << "also if the node had given its leader up";
 }
 
+TEST(raft_replication, an_empty_probe_before_the_commit_is_answered_although_the_commit_has_risen) {
+  cluster c(3);
+  lead_alone(c);
+  propose(c, 1, 3);
+  const index_t last = c.last(1);
+  c.receive(append(c, 1, 2, last - 2, last - 2));
+  c.sync(2);
+  ASSERT_TRUE(c.take(message_type::append_response, 2, 1));
+  c.receive(append(c, 1, 2, last - 1, last - 2, last));
+  EXPECT_TRUE(c.take(message_type::append_response, 2, 1));
+}
+
 TEST(raft_replication, a_commit_may_wait_unless_a_read_at_that_follower_needs_it) {
   cluster c(3);
   lead_alone(c);
