@@ -48,7 +48,7 @@ class mesh_calls_test : public testing::Test {
     serving.channel = mesh.hello();
     basic_server<sim::env> server(on, members.at(id), serving);
     server.on("mesh", [&mesh](basic_channel<sim::env>& from) { return mesh.serve(from); });
-    mesh.set_members(members);
+    if (knows_members) mesh.set_members(members);
     nodes[id] = {&mesh, &calls, on.get_executor()};
     co_await server.run();
   }
@@ -73,6 +73,7 @@ class mesh_calls_test : public testing::Test {
 
   const std::map<node_id, address> members = {{1, address("n1", 5001)}, {2, address("n2", 5001)}};
   std::map<node_id, member> nodes;
+  bool knows_members = true;  // at a start
   sim::world in{1};
 };
 
@@ -113,6 +114,20 @@ TEST_F(mesh_calls_test, questions_and_answers_wait_for_room_on_a_slow_connection
   asked.reserve(answers.size());
   for (byte_buffer& each : answers) asked.push_back(ask(2, question.c_str(), each, duration::max()));
   for (auto& each : asked) EXPECT_EQ(result_of(each), error_code());
+}
+
+TEST_F(mesh_calls_test, a_reply_that_found_no_connection_does_not_cost_a_long_limit) {
+  knows_members = false;
+  in.nodes()[1]->crash();
+  in.nodes()[1]->start();
+  in.run_for(3s);
+  byte_buffer answer;
+  auto dropped = ask(2, "easy", answer, 1h);
+  in.run_for(1s);
+  ASSERT_FALSE(dropped.done());
+  asio::post(nodes[2].executor, [this] { nodes[2].mesh->set_members(members); });
+  ASSERT_TRUE(in.run_until([&] { return dropped.done(); }, 11s));
+  EXPECT_EQ(dropped.result(), errc::closed);
 }
 
 TEST_F(mesh_calls_test, answers_to_later_questions_do_not_hide_a_lost_one_for_ever) {

@@ -69,9 +69,10 @@ class basic_mesh_calls {
     const node_id asked;
     const time_point began;
     byte_buffer& answer;
-    typename Env::timer until;  // cancelled when the request is answered or lost
+    typename Env::timer until;  // cancelled when the request is answered or lost, and when lost_at is set
     bool is_answered = false;
     bool is_lost = false;
+    time_point lost_at = time_point::max();  // set once its reply may have been dropped
 
     void lose() {
       is_lost = true;
@@ -83,6 +84,9 @@ class basic_mesh_calls {
   static constexpr duration silence_limit = std::chrono::seconds(90);
   // On a busy connection, a lost reply shows only in that later calls are answered.
   static constexpr duration overtaken_limit = std::chrono::minutes(5);
+
+  // For a call with a limit, after a new connection: its reply may have found none.
+  static constexpr duration renewal_limit = std::chrono::seconds(10);
 
   // A frame's id is a counter, and above it the limit in milliseconds: 0 if it is not stated, all ones for none.
   static constexpr int counter_bits = 40;
@@ -136,7 +140,13 @@ basic_mesh_calls<Env>::basic_mesh_calls(Env& env, basic_mesh<Env>& over, std::ui
   });
   mesh_.on_renewal([this](node_id other) {
     for (const auto& [id, each] : waiting_) {
-      if (each->asked == other && limit_in(id) == duration::max()) each->lose();
+      if (each->asked != other) continue;
+      if (limit_in(id) == duration::max()) {
+        each->lose();
+      } else if (limit_in(id) > renewal_limit && each->lost_at == time_point::max()) {
+        each->lost_at = env_.now() + renewal_limit;
+        each->until.cancel();
+      }
     }
   });
 }
@@ -164,10 +174,13 @@ awaitable<error_code> basic_mesh_calls<Env>::ask(node_id whom, bytes_view questi
     const error_code failed = co_await send_later(whom, question_kind_, listed.id, question, deadline);
     if (failed) co_return failed;
   }
+  const auto caller = co_await this_coro::cancellation_state;
   // A handler that throws sends no reply, and earlier releases drop one that finds their queue full.
   for (time_point heard = env_.now(); !self.is_answered && !self.is_lost;) {
-    self.until.expires_at(deadline == time_point::max() ? heard + silence_limit : deadline);
+    self.until.expires_at(deadline == time_point::max() ? heard + silence_limit : std::min(deadline, self.lost_at));
     const error_code woken = co_await self.until.wait();
+    if (woken && caller.cancelled() == asio::cancellation_type::none) continue;
+    if (!woken && env_.now() >= self.lost_at) self.is_lost = true;
     if (woken || deadline != time_point::max()) break;
     heard = std::max(answered_at_, mesh_.link_to(whom).flowed_at());
     if (env_.now() - heard >= silence_limit || newest_answered_[whom] >= self.began + overtaken_limit)
@@ -175,7 +188,6 @@ awaitable<error_code> basic_mesh_calls<Env>::ask(node_id whom, bytes_view questi
   }
   if (self.is_answered) co_return error_code();
   if (self.is_lost) co_return errc::closed;
-  const auto caller = co_await this_coro::cancellation_state;
   if (caller.cancelled() != asio::cancellation_type::none) co_return asio::error::operation_aborted;
   co_return errc::timed_out;
 }
