@@ -6,8 +6,8 @@
 // - Two members may each believe that they lead, and a member may name a leader that is gone.
 // - A proposal with an unknown outcome may be applied later. Sessions make its repetition harmless.
 // - A snapshot may replace the state at any suspension.
-// - A change of leader may lose applied records, if the engine's manual says so. The engine then begins a new history
-//   before its leader is established. That ends all sessions, and gives each watch a gap.
+// - A change of leader may lose applied records, in the cases that docs/engines.md names. The engine then begins a new
+//   history before its leader is established. The new history ends all sessions, and gives each watch a gap.
 //
 // It must not confirm a record that it has not applied, or order a record in another term than that of its proposal.
 #pragma once

@@ -62,7 +62,7 @@ class service_engine final : public replicated::detail::fixed_engine<Env> {
     return known.last.index - known.last_write.index;
   }
   [[nodiscard]] bool has_written() override { return empty_epochs() == 0; }
-  // An earlier epoch without a record may have lost records too, and its leader has not lived to say so.
+  // An earlier epoch without a record may have lost records too: its leader stopped before it began a history.
   [[nodiscard]] bool may_lack_records() override {
     return empty_epochs() > 1 || member_->node().lossless_epoch_ != member_->at().epoch;
   }

@@ -46,7 +46,7 @@ class member_leading {
     const group_id named = machine_.table->group();
     return status.history != 0 && named != status.history && (named != 0 || all_know_history_);
   }
-  /// Whether the table has the sessions of an earlier group. No request may precede the record that says so.
+  /// Whether the table has the sessions of an earlier group. The history record must then precede all requests.
   [[nodiscard]] bool must_name_history(const engine_status& status) const {
     return (status.has_predecessor || machine_.table->group() != 0) && may_name_history(status);
   }
