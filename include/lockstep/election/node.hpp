@@ -113,6 +113,8 @@ class basic_elector : lockstep::detail::core_host<effects> {
   /// Long frames on `other`, a second mesh between the same nodes, then count as contact with a leader. They do not
   /// extend its lease, so leads() may be false for a while without an election. @param other  must outlive run().
   void share_links_with(const mesh_type& other) noexcept { beside_ = &other; }
+  /// Counts as such a contact with a follower.
+  void note_contact(node_id follower) { core_->note_transfer(follower, clock()); }
 
   /// Gives up a leadership, and stays silent until resume(), so that the others elect another node. Needs no disk.
   void suspend();
