@@ -37,21 +37,6 @@ class service_engines : public engine_fixture {
     promoted.throw_if_failed();
     return std::string(as_text(promoted.result.view()));
   }
-  std::vector<std::shared_ptr<later<tally::added>>> burst(int calls, std::size_t bytes, duration limit,
-                                                          duration pause) {
-    std::vector<std::shared_ptr<later<tally::added>>> all;
-    for (; calls != 0; --calls, run.in().run_for(pause)) {
-      all.push_back(begin(client.apply(tally::add{1, std::string(bytes, 'x')}, limit)));
-    }
-    for (const auto& each : all) wait_until([&each] { return each->ended; });
-    return all;
-  }
-  void limit_members_to(std::uint64_t mbit) {
-    for (const node_id from : {1U, 2U, 3U}) {
-      for (const node_id to : {1U, 2U, 3U})
-        run.in().net().limit_bandwidth(group.member(from), group.member(to), mbit * 125'000);
-    }
-  }
 
   counting::client<sim::env> client = client_of<counting>();
 };
@@ -165,33 +150,6 @@ TEST_P(service_engines, what_only_raft_can_do_is_refused_with_the_reason) {
   shipping_options().min_followers = 3;
   EXPECT_THROW(get(tally::service<shipping::service>::member(visitor(), group.cluster(), 1, "", shipping_options())),
                std::invalid_argument);
-}
-
-TEST_P(service_engines, a_burst_takes_the_time_of_its_bytes) {
-  group.options().log = log_options();
-  start<counting>();
-  const epoch_t term = get(client.untyped().group(5s)).term;
-  limit_members_to(8);
-  const duration began = run.in().elapsed();
-  (void)burst(64, 64 << 10, duration::max(), 0s);
-  EXPECT_LT(run.in().elapsed() - began, 5500ms);
-  EXPECT_EQ(add().total, 65U);
-  EXPECT_EQ(get(client.untyped().group(5s)).term, term);
-}
-
-TEST_P(service_engines, overload_is_refused_and_leaves_the_useful_work_at_the_capacity) {
-  group.options().log = log_options();
-  start<counting>();
-  limit_members_to(4);
-  constexpr duration each_takes = 32768us;
-  const duration began = run.in().elapsed();
-  int done = 0, unknown = 0;
-  for (const auto& each : burst(600, 16 << 10, 3s, each_takes / 2)) {
-    done += each->value ? 1 : 0;
-    unknown += !each->value && failure_of(each).effect() == call_effect::unknown ? 1 : 0;
-  }
-  EXPECT_GT(done * each_takes, (run.in().elapsed() - began) * 9 / 10);
-  EXPECT_LT(unknown, 6);
 }
 
 TEST_P(service_engines, full_disks_leave_a_leader_that_serves_reads) {

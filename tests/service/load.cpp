@@ -13,15 +13,32 @@ duration time_at(std::uint64_t mbit, const plan& of) {
 }
 std::uint64_t most_bytes(const plan& of) { return of.bytes * static_cast<std::uint64_t>(of.calls) * 11 / 10; }
 
-result expect_calm(const plan& given) {
-  const result seen = run(given).finish();
-  EXPECT_EQ(seen.elections, 0U);
-  EXPECT_FALSE(seen.has_lost_session);
-  EXPECT_LT(seen.latency_afterwards, given.round_trip + 50ms);
-  return seen;
-}
+class under_load : public testing::TestWithParam<engine> {
+ protected:
+  static result play(const plan& given) { return run(given, 1, GetParam()).finish(); }
+  static result expect_calm(const plan& given) {
+    const result seen = play(given);
+    EXPECT_EQ(seen.elections, 0U);
+    EXPECT_FALSE(seen.has_lost_session);
+    EXPECT_LT(seen.latency_afterwards, given.round_trip + 50ms);
+    return seen;
+  }
+};
+using slow_links = under_load;
+using slow_apply = under_load;
+using overload = under_load;
+using no_leader = under_load;
 
-TEST(slow_links, a_burst_or_a_long_command_takes_the_time_of_its_bytes) {
+const auto engines = testing::Values(engine::raft, engine::sequencer, engine::shipping);
+std::string name_of(const testing::TestParamInfo<engine>& each) {
+  return std::array{"raft", "sequencer", "shipping"}.at(each.index);
+}
+INSTANTIATE_TEST_SUITE_P(, slow_links, engines, name_of);
+INSTANTIATE_TEST_SUITE_P(, slow_apply, engines, name_of);
+INSTANTIATE_TEST_SUITE_P(, overload, engines, name_of);
+INSTANTIATE_TEST_SUITE_P(, no_leader, engines, name_of);
+
+TEST_P(slow_links, a_burst_or_a_long_command_takes_the_time_of_its_bytes) {
   for (const plan& each : {plan{.mbit = 8, .bytes = 64 * kib, .calls = 64},
                            plan{.mbit = 1, .round_trip = 50ms, .bytes = 250 * kib, .calls = 12},
                            plan{.mbit = 100, .round_trip = 150ms, .bytes = 256 * kib, .calls = 40},
@@ -39,7 +56,7 @@ TEST(slow_links, a_burst_or_a_long_command_takes_the_time_of_its_bytes) {
   }
 }
 
-TEST(slow_links, a_request_or_an_answer_may_take_longer_than_its_session_lasts) {
+TEST_P(slow_links, a_request_or_an_answer_may_take_longer_than_its_session_lasts) {
   for (const calls_are kind : {calls_are::writes, calls_are::reads}) {
     const plan given{.client_mbit = 1, .bytes = 1536 * kib, .kind = kind};
     const result seen = expect_calm(given);
@@ -48,33 +65,35 @@ TEST(slow_links, a_request_or_an_answer_may_take_longer_than_its_session_lasts) 
   }
 }
 
-TEST(slow_links, a_successor_honours_the_keepalives_that_waited_behind_a_long_record) {
-  const result seen = run({.mbit = 1, .bytes = 2048 * kib, .leader_dies_after = 9s}).finish();
+TEST_P(slow_links, a_successor_honours_the_keepalives_that_waited_behind_a_long_record) {
+  const duration promotion = GetParam() == engine::shipping ? 9100ms : 0ms;
+  const result seen = play({.mbit = 1, .bytes = 2048 * kib, .leader_dies_after = 9s, .transfer_after = promotion});
   EXPECT_GE(seen.elections, 1U);
   EXPECT_FALSE(seen.has_lost_session);
   EXPECT_EQ(seen.load.ok, 1);
 }
 
-TEST(slow_links, a_long_link_may_stall_for_some_round_trips_during_a_transfer) {
+TEST_P(slow_links, a_long_link_may_stall_for_some_round_trips_during_a_transfer) {
   plan given{.mbit = 1, .round_trip = 300ms, .bytes = 1024 * kib, .links_stall_for = 1500ms};
-  EXPECT_EQ(run(given).finish().elections, 0U);
+  EXPECT_EQ(play(given).elections, 0U);
   given.round_trip = 20ms;
-  EXPECT_NE(run(given).finish().elections, 0U);
+  EXPECT_EQ(play(given).elections == 0, GetParam() == engine::shipping);
 }
 
-TEST(slow_links, a_transfer_of_leadership_waits_for_the_records_on_their_way) {
-  for (const plan& each :
-       {plan{.mbit = 1, .bytes = 1024 * kib, .transfer_after = 1s},
-        plan{.mbit = 1, .round_trip = 300ms, .bytes = 512 * kib, .calls = 8, .transfer_after = 6s}}) {
-    const result seen = run(each).finish();
-    EXPECT_TRUE(seen.has_transferred);
-    EXPECT_EQ(seen.elections, 1U);
+TEST_P(slow_links, a_transfer_of_leadership_waits_for_the_records_on_their_way) {
+  // A promotion takes about twelve round trips, which the session of 5 s must outlast.
+  const duration far = GetParam() == engine::shipping ? 150ms : 300ms;
+  for (const plan& each : {plan{.mbit = 1, .bytes = 1024 * kib, .transfer_after = 1s},
+                           plan{.mbit = 1, .round_trip = far, .bytes = 512 * kib, .calls = 8, .transfer_after = 6s}}) {
+    const result seen = play(each);
+    EXPECT_EQ(seen.has_transferred, GetParam() != engine::sequencer);
+    EXPECT_EQ(seen.elections, seen.has_transferred ? 1U : 0U);
     EXPECT_FALSE(seen.has_lost_session);
     EXPECT_EQ(seen.load.ok, each.calls);
   }
 }
 
-TEST(slow_links, clients_that_resend_after_two_seconds_finish_without_copies_in_the_log) {
+TEST_P(slow_links, clients_that_resend_after_two_seconds_finish_without_copies_in_the_log) {
   for (const std::int64_t calls : {2, 64}) {
     const plan given{.mbit = 4,
                      .bytes = 4096 * kib / static_cast<std::size_t>(calls),
@@ -86,7 +105,7 @@ TEST(slow_links, clients_that_resend_after_two_seconds_finish_without_copies_in_
   }
 }
 
-TEST(slow_apply, takes_its_time_and_costs_no_leader_and_no_session) {
+TEST_P(slow_apply, takes_its_time_and_costs_no_leader_and_no_session) {
   for (const plan& each : {plan{.cost = 8ms, .calls = 1000, .clients = 4}, plan{.cost = 600ms, .calls = 20}}) {
     const result seen = expect_calm(each);
     EXPECT_EQ(seen.load.ok, each.calls);
@@ -94,7 +113,7 @@ TEST(slow_apply, takes_its_time_and_costs_no_leader_and_no_session) {
   }
 }
 
-TEST(overload, is_refused_and_leaves_the_useful_work_at_the_capacity) {
+TEST_P(overload, is_refused_and_leaves_the_useful_work_at_the_capacity) {
   constexpr duration each_takes = 32768us;
   for (plan given : {plan{.mbit = 4, .bytes = 16 * kib}, plan{.client_mbit = 4, .bytes = 16 * kib},
                      plan{.disk_mbit = 16, .bytes = 64 * kib}, plan{.cost = each_takes, .clients = 3}}) {
@@ -105,8 +124,10 @@ TEST(overload, is_refused_and_leaves_the_useful_work_at_the_capacity) {
       given.pause = each_takes * 100 / percent;
       given.limit = 3s;
       const result seen = expect_calm(given);
-      EXPECT_GT(seen.load.ok * each_takes, seen.load.last_end * 9 / 10);
-      EXPECT_GT(seen.load.ok, 360);
+      // A leader with followers ships what it has synced, so the disks often take turns.
+      const int useful = GetParam() == engine::shipping && given.disk_mbit != 0 ? 60 : 90;
+      EXPECT_GT(seen.load.ok * each_takes, seen.load.last_end * useful / 100);
+      EXPECT_GT(seen.load.ok, 4 * useful);
       EXPECT_LT(seen.load.unknown * 100, given.calls);
       EXPECT_EQ(seen.load.not_leader, 0);
       EXPECT_EQ(seen.writer.failed() + seen.reader.failed(), 0);
@@ -114,7 +135,7 @@ TEST(overload, is_refused_and_leaves_the_useful_work_at_the_capacity) {
   }
 }
 
-TEST(overload, a_long_burst_keeps_the_queue_before_other_clients_short) {
+TEST_P(overload, a_long_burst_keeps_the_queue_before_other_clients_short) {
   for (const plan& each :
        {plan{.mbit = 1, .bytes = 4 * kib, .calls = 2000}, plan{.disk_mbit = 16, .bytes = 32 * kib, .calls = 1500}}) {
     const result seen = expect_calm(each);
@@ -123,23 +144,24 @@ TEST(overload, a_long_burst_keeps_the_queue_before_other_clients_short) {
   }
 }
 
-TEST(overload, a_burst_that_fits_its_limit_is_none) {
+TEST_P(overload, a_burst_that_fits_its_limit_is_none) {
   for (const plan& each : {plan{.round_trip = 100ms, .client_round_trip = 100ms, .calls = 1000, .limit = 1s},
                            plan{.mbit = 8, .bytes = 64 * kib, .calls = 12, .limit = 1s}}) {
     EXPECT_EQ(expect_calm(each).load.ok, each.calls);
   }
 }
 
-TEST(overload, a_pause_during_the_first_calls_is_none) {
-  for (const duration length : {300ms, 600ms, 800ms}) {
+TEST_P(overload, a_pause_during_the_first_calls_is_none) {
+  const auto longest = GetParam() == engine::sequencer ? 650ms : 800ms;  // its leader steps down after 800 ms
+  for (const duration length : {300ms, 600ms, longest}) {
     EXPECT_EQ(expect_calm({.calls = 400, .pause = 5ms, .limit = 1s, .members_pause_for = length}).load.ok, 400);
   }
 }
 
-TEST(no_leader, calls_end_as_not_applied) {
+TEST_P(no_leader, calls_end_as_not_applied) {
   for (const duration pause : {100ms, 0ms}) {
     const plan given{.client_round_trip = 2ms, .calls = 100, .pause = pause, .limit = 3s, .stopped = 2};
-    EXPECT_EQ(run(given).finish().load.not_leader, 100);
+    EXPECT_EQ(play(given).load.not_leader, 100);
   }
 }
 

@@ -1,7 +1,8 @@
-// A raft::service with default options under load, on slow links, disks or processors in the simulator.
+// A service with default options under load, on slow links, disks or processors in the simulator.
 // Beside the load, one client writes a little, one reads, and one only keeps a session of 5 s.
 #pragma once
 
+#include "lockstep/service.hpp"
 #include "lockstep/sim.hpp"
 #include "lockstep/sim/service.hpp"
 
@@ -31,6 +32,8 @@ using service = raft::service<jobs, job, fetch>;
 using client = service::client<sim::env>;
 
 enum class calls_are : std::uint8_t { writes, reads, resent_after_two_seconds };
+
+enum class engine : std::uint8_t { raft, sequencer, shipping };
 
 struct plan {
   std::uint64_t mbit = 0;  ///< between the members; 0: unlimited
@@ -72,10 +75,10 @@ struct result {
 
 class run {
  public:
-  explicit run(const plan& given, std::uint64_t seed = 1) : plan_(given), simulation_(seeded(seed)) {
+  explicit run(const plan& given, std::uint64_t seed = 1, engine under = engine::raft)
+      : plan_(given), simulation_(seeded(seed)), group_(add_group(under)) {
     net().options = sim::network_options();
     net().options.buffer_bytes = 4 << 20;  // the most that Linux takes by default
-    group_.options() = raft::node_options();
     for (std::int64_t number = 0; number < plan_.clients; ++number) {
       callers_.push_back(&simulation_.add("caller" + std::to_string(number),
                                           [this, number](sim::env& on) { return offer(on, number); }));
@@ -129,6 +132,19 @@ class run {
     sim::run_options options;
     options.seed = seed;
     return options;
+  }
+  template <template <class...> class Engine, class Options>
+  sim::service_group add_group(const Options& options) {
+    sim::service_group made = sim::add_service<Engine<jobs, job, fetch>>(simulation_);
+    made.options<Engine<jobs, job, fetch>>() = options;
+    return made;
+  }
+  sim::service_group add_group(engine under) {
+    if (under == engine::raft) return add_group<raft::service>(raft::node_options());
+    if (under == engine::sequencer) return add_group<sequencer::service>(sequencer::state_options());
+    shipping::member_options options;
+    options.min_followers = 1;  // otherwise no write waits for a link
+    return add_group<shipping::service>(options);
   }
   sim::network& net() { return simulation_.in().net(); }
   duration elapsed() { return simulation_.in().elapsed(); }
@@ -238,7 +254,7 @@ class run {
   std::uint64_t sequence_ = 0;
   std::vector<sim::node*> callers_;
   sim::simulation simulation_;
-  const sim::service_group group_ = sim::add_service<service>(simulation_);
+  const sim::service_group group_;
 };
 
 }  // namespace lockstep::load_test

@@ -56,8 +56,6 @@ namespace detail {
 template <environment Env>
 class member_engine;
 template <environment Env>
-class member_keepalives;
-template <environment Env>
 class host_thread;
 template <environment Env>
 awaitable<void> open_node(basic_node_base<Env>& unopened);
@@ -232,7 +230,6 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   template <environment E>
   friend awaitable<void> detail::open_node(basic_node_base<E>& unopened);
   friend class detail::member_engine<Env>;
-  friend class detail::member_keepalives<Env>;
   friend class detail::host_thread<Env>;
 
   using intake_pass = typename lockstep::detail::leader_intake<Env>::pass;

@@ -242,6 +242,8 @@ class core {
   [[nodiscard]] index_t ever_delivered() const noexcept { return std::max(delivered_, certain_); }
   /// The log time of the last message that this node delivered.
   [[nodiscard]] std::uint64_t log_time_ns() const noexcept { return senders_.time_ns(); }
+  /// The log time of the last message in the log, delivered or not.
+  [[nodiscard]] std::uint64_t last_time_ns() const;
   [[nodiscard]] const sender_table& senders() const noexcept { return senders_; }
   [[nodiscard]] std::uint64_t undelivered_bytes() const noexcept { return undelivered_bytes_; }
   /// The size of the records that are held back because they arrived out of order.
@@ -331,7 +333,6 @@ class core {
   void on_submit(const submission& in, node_id from);
   [[nodiscard]] bool hears_quorum() const;
   void on_submitted(const message& in);
-  [[nodiscard]] std::uint64_t last_time_ns() const;
   [[nodiscard]] std::uint64_t next_time_ns() const;
   void number(const submission& in, node_id from);
   void answer_to(node_id from, const submission& in, submit_status status, index_t index = 0);

@@ -51,6 +51,9 @@ class service_engine final : public replicated::detail::fixed_engine<Env> {
   [[nodiscard]] bool has_written() override { return member_->at().epoch == member_->node().core().epoch(); }
   [[nodiscard]] bool may_lack_records() override { return !member_->options_.quorum_acks; }
 
+  [[nodiscard]] index_t acknowledged() const override { return member_->node().core().deliverable(); }
+  [[nodiscard]] std::uint64_t last_time_ns() const override { return member_->node().core().last_time_ns(); }
+
   // Not say(), which would take the record to the next leader.
   bool append(bytes_view record) override {
     basic_node<Env>& own = member_->node();

@@ -54,7 +54,10 @@ struct announcement {
   const std::string* text = nullptr;  ///< null: none has arrived on its present connection
   bool is_connected = false;
 
-  [[nodiscard]] bool has(std::string_view feature) const { return text && text->find(feature) < text->find('\n'); }
+  [[nodiscard]] bool has(std::string_view feature) const {
+    return text &&
+           (" " + text->substr(0, text->find('\n')) + " ").find(" " + std::string(feature) + " ") != std::string::npos;
+  }
 };
 
 }  // namespace detail

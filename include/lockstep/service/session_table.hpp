@@ -76,9 +76,10 @@ class session_table {
   /// Promises that all sessions are renewed if the leader of `term` is replaced. 0 withdraws the promise.
   /// @pre group() is not 0.
   void promise_grace(epoch_t term) noexcept { grace_term_ = term; }
+  [[nodiscard]] bool promises_grace() const noexcept { return grace_term_.value_or(0) != 0; }
   /// Keeps that promise. Call it for each entry, before advance().
   void follow_term(epoch_t term, std::uint64_t time_ns) {
-    if (grace_term_.value_or(0) == 0 || grace_term_ == term) return;
+    if (!promises_grace() || grace_term_ == term) return;
     grace_term_ = 0;
     renew_all(time_ns);
   }

@@ -67,6 +67,13 @@ class service_engine final : public replicated::detail::fixed_engine<Env> {
     return empty_epochs() > 1 || member_->node().lossless_epoch_ != member_->at().epoch;
   }
 
+  [[nodiscard]] index_t acknowledged() const override {
+    basic_node<Env>& own = member_->node();
+    const index_t durable = own.log().acked().index;
+    return own.min_followers() == 0 ? durable : std::min(durable, own.followers_.confirmed());
+  }
+  [[nodiscard]] std::uint64_t last_time_ns() const override { return member_->machine_.clock().last_ns(); }
+
   bool append(bytes_view record) override {
     basic_node<Env>& own = member_->node();
     if (!own.draining_.empty()) return false;
@@ -91,6 +98,13 @@ class service_engine final : public replicated::detail::fixed_engine<Env> {
     co_return true;
   }
 
+  [[nodiscard]] bool is_receiving(node_id successor, index_t record) const override {
+    bool lacks_it = false;
+    member_->node().followers_.for_each([&](const std::string& name, bool is_connected, index_t acked) {
+      lacks_it = lacks_it || (name == member_->name_of(successor) && is_connected && acked < record);
+    });
+    return lacks_it;
+  }
   awaitable<group_answer> take_lead(bool forces, duration limit) override {
     group_answer done;
     try {

@@ -6,6 +6,7 @@
 
 #include "lockstep/service/detail/fixed_peers.hpp"
 #include "lockstep/service/detail/history_machine.hpp"
+#include "lockstep/service/detail/keepalives.hpp"
 #include "lockstep/service/member.hpp"
 #include "lockstep/state/detail/checked_machine.hpp"
 
@@ -14,7 +15,7 @@ namespace lockstep::replicated::detail {
 inline constexpr const char* fixed_members_text = "this group's members are fixed: only Raft can change them";
 
 template <environment Env>
-class fixed_engine : public basic_engine<Env> {
+class fixed_engine : public basic_engine<Env>, keepalive_log {
  public:
   void serve_on(basic_server<Env>& port) final {
     serve_member(port);
@@ -30,12 +31,15 @@ class fixed_engine : public basic_engine<Env> {
   }
   [[nodiscard]] const std::map<node_id, std::string>& addresses() const final { return addresses_; }
   [[nodiscard]] std::vector<announcement> announcements() const final { return peers_.announcements(); }
+  void look() final {
+    if (is_settled()) keepalives_.look(shifted(checked().at()).index);
+  }
 
   [[nodiscard]] std::uint64_t log_time_ns(time_point now) final { return checked().clock().time_at(now); }
   [[nodiscard]] lockstep::detail::leader_intake<Env>& intake() final { return intake_; }
   awaitable<group_answer> propose(bytes_view record, duration limit) final;
   awaitable<std::size_t> propose_many(std::span<const bytes_view> records, byte_buffer& results, duration limit) final;
-  [[nodiscard]] index_t last_index() const final { return shifted(log().last()).index; }
+  [[nodiscard]] index_t last_index() const final { return last_position().index; }
   awaitable<error_code> read_barrier(duration limit, bool may_refer) final;
 
   awaitable<group_answer> operate(std::uint32_t method, bytes_view arguments, duration limit) final;
@@ -88,10 +92,12 @@ class fixed_engine : public basic_engine<Env> {
   [[nodiscard]] virtual bool has_written() = 0;
   /// If not: whether it may lack records that a client has seen.
   [[nodiscard]] virtual bool may_lack_records() = 0;
-  /// Appends the record now, or never. @pre this member leads.
-  virtual bool append(bytes_view record) = 0;
+  /// The last record of this leader's log that is acknowledged, applied or not.
+  [[nodiscard]] virtual index_t acknowledged() const = 0;
   /// Waits until the records up to `last` are acknowledged, and applied here. @return false: the outcome is unknown.
   virtual awaitable<bool> confirm(position last, time_point deadline) = 0;
+  /// Whether that member is connected to this leader, can be promoted, and lacks the record.
+  [[nodiscard]] virtual bool is_receiving(node_id /*successor*/, index_t /*record*/) const { return false; }
   /// @param forces  begins a new history. @return as its result, why writes may be missing.
   virtual awaitable<group_answer> take_lead(bool forces, duration limit) = 0;
 
@@ -100,13 +106,23 @@ class fixed_engine : public basic_engine<Env> {
     at.index += machine_.table->id_base();
     return at;
   }
+  /// Whether this leader's table is that of the log's last history.
+  [[nodiscard]] bool is_settled() const { return status().is_established && checked().at().index >= history_at_; }
+  [[nodiscard]] std::uint64_t tenure() const final { return current_role().tenure; }
+  [[nodiscard]] index_t committed() const final { return acknowledged() + machine_.table->id_base(); }
+  [[nodiscard]] std::uint64_t uncommitted_bytes() const final { return checked().room().claimed_bytes(); }
+  // A leader with followers keeps its epoch across a restart.
+  [[nodiscard]] bool lasts_its_term(index_t record) const final { return shifted(log().acked()).index >= record; }
+  [[nodiscard]] position last_position() const final { return shifted(log().last()); }
+
   awaitable<void> run_until_stopped();
   void stop();
   awaitable<void> follow_role();
   awaitable<void> establish(std::uint64_t tenure);
   [[nodiscard]] bool must_seal() const;
   awaitable<void> seal_upgrade();
-  awaitable<group_answer> transfer(bytes_view arguments, duration limit);
+  awaitable<group_answer> transfer(bytes_view arguments, time_point deadline);
+  awaitable<group_answer> forward_transfer(node_id to, bytes_view arguments, time_point deadline);
   awaitable<void> answer_transfer(const rpc_request& in, rpc_reply& out);
 
   Env& env_;
@@ -118,6 +134,8 @@ class fixed_engine : public basic_engine<Env> {
   rpc_service peer_calls_;
   fixed_peers<Env> peers_{env_, [this] { notify_changed(); }};
   lockstep::detail::leader_intake<Env> intake_{env_};
+  member_keepalives<Env> keepalives_{env_, *this, *this, machine_};
+  index_t history_at_ = 0;            // the last history record of this tenure
   std::uint64_t established_in_ = 0;  // a tenure
   bool is_establishing_ = false;
   bool is_sealing_ = false;

@@ -102,12 +102,15 @@ awaitable<error_code> fixed_engine<Env>::changed(time_point until) {
   co_return has_stopped_ ? errc::closed : error_code();
 }
 
-// No event says that followers have fallen silent, so this also looks by the clock.
+// No event says that followers have fallen silent, or that a record is durable, so this also looks by the clock.
 template <environment Env>
 awaitable<void> fixed_engine<Env>::follow_role() {
+  std::pair<index_t, index_t> seen;
   for (node_id leader = 0; !has_stopped_;) {
     const member_role now = current_role();
     if (std::exchange(leader, now.leader) != now.leader) notify_changed();
+    const auto progress = std::pair(log().acked().index, acknowledged());
+    if (std::exchange(seen, progress) != progress && checked().at() != log().last()) notify_changed();
     peers_.set_leading(now.tenure != 0);
     intake_.set_leading(now.leader == id_);
     const bool has_applied_all = now.has_state && checked().at() == log().last();
@@ -123,6 +126,7 @@ awaitable<void> fixed_engine<Env>::follow_role() {
 
 template <environment Env>
 awaitable<void> fixed_engine<Env>::establish(std::uint64_t tenure) {
+  history_at_ = 0;
   if (leads_in(tenure) && has_written() && checked().room().copies() == 1) {
     established_in_ = tenure;  // on an older disk, a needless record would conflict with the followers' logs
   } else if (leads_in(tenure)) {
@@ -172,6 +176,7 @@ awaitable<group_answer> fixed_engine<Env>::propose(bytes_view record, duration l
   if (record.size() > this->max_record_bytes()) co_return answer_of_node(errc::record_too_large);
   const time_point deadline = saturating_add(env_.now(), limit);
   const gate::holder inside(callers_);
+  if (!command_in(record) && is_settled() && keepalives_.take(record)) co_return co_await keepalives_.confirm(limit);
   const std::uint64_t tenure = current_role().tenure;
   room_claim room(checked().room(), record.size());
   if (!room.try_enter(env_.now())) {
@@ -179,6 +184,7 @@ awaitable<group_answer> fixed_engine<Env>::propose(bytes_view record, duration l
     group_answer granted = co_await room.wait(deadline, &is_deposed);
     if (!granted.ok() && !is_deposed()) co_return granted;
   }
+  if (is_settled()) keepalives_.guard_sessions_from(record);
   while (leads_in(tenure) && !log().has_room_for(record.size() + head_bytes) && env_.now() < deadline) {
     (void)co_await changed(std::min(deadline, env_.now() + poll_period));
   }
@@ -189,6 +195,7 @@ awaitable<group_answer> fixed_engine<Env>::propose(bytes_view record, duration l
     co_return refused;
   }
   const position at = log().last();
+  if (as_text(record).starts_with(history_request)) history_at_ = at.index;
   intake_.on_appended(at.index);
   const bool is_confirmed = co_await confirm(at, deadline);
   group_answer answer = checked().take_result(results, at.index);
@@ -257,19 +264,40 @@ template <environment Env>
 awaitable<group_answer> fixed_engine<Env>::operate(std::uint32_t method, bytes_view arguments, duration limit) {
   if (method == change_method) co_return refused_answer(fixed_members_text);
   if (method == snapshot_method) co_return co_await snapshot(limit);
-  co_return co_await transfer(arguments, limit);
+  const time_point deadline = saturating_add(env_.now(), limit);
+  const gate::holder inside(callers_);
+  const node_id leader = current_role().leader;
+  if (machine_.table->promises_grace() && leader != 0 && leader != id_) {  // it is sending a long record
+    group_answer done = co_await forward_transfer(leader, arguments, deadline);
+    if (done.ok() || has_stopped_ || env_.now() >= deadline) co_return done;
+  }
+  co_return co_await transfer(arguments, deadline);
 }
 
-// The successor carries it out, because the leader may be gone.
+// The successor carries it out, because the leader may be gone. A leader first lets the records on their way arrive,
+// because no member can keep sessions alive during the promotion.
 template <environment Env>
-awaitable<group_answer> fixed_engine<Env>::transfer(bytes_view arguments, duration limit) {
+awaitable<group_answer> fixed_engine<Env>::transfer(bytes_view arguments, time_point deadline) {
   const gate::holder inside(callers_);
   field_reader from(arguments);
   const auto to = from.number<node_id>();
   const bool forces = from.left() != 0 && from.number<std::uint8_t>() != 0;
   if (!from.complete()) co_return answer_of_node(errc::malformed);
   if (!addresses_.contains(to)) co_return refused_answer("node " + std::to_string(to) + " is not a member");
-  if (to == id_) co_return co_await take_lead(forces, limit);
+  if (to == id_) co_return co_await take_lead(forces, deadline - env_.now());
+  const index_t last = log().last().index;
+  if (forces || !is_receiving(to, last)) co_return co_await forward_transfer(to, arguments, deadline);
+  const auto paused = intake_.pause();
+  while (!has_stopped_ && is_receiving(to, last)) {
+    if (env_.now() >= deadline) co_return refused_answer("node " + std::to_string(to) + " is still receiving records");
+    (void)co_await changed(std::min(deadline, env_.now() + poll_period));
+  }
+  co_return co_await forward_transfer(to, arguments, deadline);
+}
+
+template <environment Env>
+awaitable<group_answer> fixed_engine<Env>::forward_transfer(node_id to, bytes_view arguments, time_point deadline) {
+  const duration limit = std::max<duration>(deadline - env_.now(), std::chrono::milliseconds(1));
   byte_buffer result;
   const rpc_status ended = co_await peers_.connection_to(to).call(transfer_method, arguments, result, limit);
   co_return answer_of(transfer_method, ended, result.view());
@@ -278,7 +306,7 @@ awaitable<group_answer> fixed_engine<Env>::transfer(bytes_view arguments, durati
 template <environment Env>
 awaitable<void> fixed_engine<Env>::answer_transfer(const rpc_request& in, rpc_reply& out) {
   if (!addresses_.contains(in.peer->node)) co_return out.fail(refused_request, "only a member may forward a transfer");
-  const group_answer done = co_await transfer(in.arguments, limit_of(in, env_.now()));
+  const group_answer done = co_await transfer(in.arguments, saturating_add(env_.now(), limit_of(in, env_.now())));
   reply_with(done, out);
 }
 

@@ -82,7 +82,7 @@ void member_leading<Env>::plan_if_changed(const engine_status& status) {
   for (const announcement& each : engine_.announcements()) {
     if (each.text) shapes.emplace_back(each.member, each.text->substr(each.text->find('\n') + 1));
     are_all_connected = are_all_connected && each.text;
-    lacks_history = lacks_history || (each.text && !each.has(" history"));
+    lacks_history = lacks_history || (each.text && !each.has("history"));
     is_one_older = is_one_older || (!each.text && each.is_connected);
   }
   all_have_features_ = are_all_connected;

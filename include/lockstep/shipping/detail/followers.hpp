@@ -110,6 +110,8 @@ class followers {
     }
     return last;
   }
+  /// The last record that the required followers have acknowledged.
+  [[nodiscard]] index_t confirmed() const noexcept { return confirmed_; }
   /// The last record that so many of the connected followers have.
   [[nodiscard]] index_t acknowledged_by(std::size_t many) const {
     index_t last = 0;

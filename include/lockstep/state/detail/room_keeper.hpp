@@ -110,6 +110,8 @@ class room_keeper : public disk_reserve<Env> {
   ~room_keeper() { stop(); }
 
   [[nodiscard]] std::size_t copies() const noexcept { return copies_; }
+  /// Of the commands whose calls have not ended.
+  [[nodiscard]] std::uint64_t claimed_bytes() const noexcept { return static_cast<std::uint64_t>(claims_->bytes); }
 
   /// Makes room until it is cancelled. @param tasks  the group that runs this.
   awaitable<void> run(task_group& tasks) {

@@ -1,16 +1,16 @@
 // member_engine: a Raft node as the engine of a serving member (service/engine.hpp).
 #pragma once
 
-#include "lockstep/raft/detail/member/keepalives.hpp"
 #include "lockstep/raft/detail/member/operator_answers.hpp"
 #include "lockstep/raft/detail/member/watcher.hpp"
+#include "lockstep/service/detail/keepalives.hpp"
 #include "lockstep/service/engine.hpp"
 #include "lockstep/state/detail/member_port.hpp"
 
 namespace lockstep::raft::detail {
 
 template <environment Env>
-class member_engine final : public basic_engine<Env> {
+class member_engine final : public basic_engine<Env>, replicated::detail::keepalive_log {
  public:
   member_engine(std::unique_ptr<basic_node_base<Env>> unopened, const machine_access& machine,
                 std::function<void(const member_event&)> on_event)
@@ -70,12 +70,18 @@ class member_engine final : public basic_engine<Env> {
   }
   void seal_upgrade();
   [[nodiscard]] std::string_view used_features() const noexcept;
-  void guard_sessions_from(bytes_view request);
+
+  [[nodiscard]] std::uint64_t tenure() const override { return node_.node_.leads() ? node_.core().term() : 0; }
+  [[nodiscard]] index_t committed() const override { return node_.core().commit(); }
+  [[nodiscard]] std::uint64_t uncommitted_bytes() const override { return node_.core().uncommitted_bytes(); }
+  bool append(bytes_view record) override { return !node_.must_wait_to_append(record) && !node_.step_proposal(record); }
+  [[nodiscard]] position last_position() const override { return node_.log().last(); }
+  [[nodiscard]] std::uint64_t last_time_ns() const override { return node_.node_.clock().last_ns(); }
 
   const std::unique_ptr<basic_node_base<Env>> owned_;
   basic_node_base<Env>& node_;
   const machine_access& machine_;
-  member_keepalives<Env> keepalives_{node_, *machine_.table};
+  replicated::detail::member_keepalives<Env> keepalives_{node_.node_.env(), *this, *this, machine_};
   member_watcher watcher_;
   unsigned sealed_version_ = 0;
 };
@@ -121,7 +127,7 @@ template <environment Env>
 void member_engine<Env>::look() {
   node_.node_.require_features(used_features());
   if (machine_.service && node_.node_.options().snapshot_after_bytes != 0) seal_upgrade();
-  if (status().is_established) keepalives_.look();
+  if (status().is_established) keepalives_.look(node_.applied());
 }
 
 // A later release must replay neither an upgrade nor the records before it.
@@ -145,23 +151,10 @@ std::string_view member_engine<Env>::used_features() const noexcept {
   return machine_.table->has_own_limits() ? "1" : "";
 }
 
-// The next keepalive is due when a third of the expiry has passed, and may wait for all that is uncommitted.
-template <environment Env>
-void member_engine<Env>::guard_sessions_from(bytes_view request) {
-  if (request.size() < member_keepalives<Env>::long_bytes || machine_.table->group() == 0) return;
-  for (const announcement& each : announcements()) {
-    if (!each.has(" grace") && !machine_.table->knows_grace()) return;
-  }
-  const std::uint64_t now_ns = log_time_ns(node_.node_.env().now());
-  const std::uint64_t passed_ns =
-      now_ns + 3 * (node_.core().uncommitted_bytes() + request.size()) * member_keepalives<Env>::longest_ns_per_byte;
-  if (machine_.next_expiry_ns(passed_ns).value_or(passed_ns) < passed_ns) keepalives_.promise_grace();
-}
-
 template <environment Env>
 awaitable<group_answer> member_engine<Env>::propose(bytes_view record, duration limit) {
   if (keepalives_.take(record)) co_return co_await keepalives_.confirm(limit);
-  guard_sessions_from(record);
+  keepalives_.guard_sessions_from(record);
   outcome done = co_await node_.propose_for(called_by::member, record, limit);
   group_answer answer;
   if (done.error) answer = answer_of_node(done.error);
