@@ -10,53 +10,39 @@ namespace lockstep::sequencer {
 namespace detail {
 
 template <environment Env>
-class service_engine final : public replicated::detail::fixed_engine<Env> {
-  using base = replicated::detail::fixed_engine<Env>;
+class service_engine final : public replicated::detail::engine_over<Env, basic_state_member<Env>, state_options> {
+  using base = replicated::detail::engine_over<Env, basic_state_member<Env>, state_options>;
   using group_answer = replicated::group_answer;
 
  public:
-  using options_type = state_options;
-
-  service_engine(Env& env, options_type& options, const replicated::member_options& with,
-                 const replicated::detail::machine_access& machine)
-      : base(env, options, with, machine) {}
-  awaitable<void> open(const options_type& options, std::unique_ptr<replicated::detail::any_machine> machine) {
-    auto opening = basic_state_member<Env>::open_erased(this->env(), options, this->with_history(std::move(machine)));
-    member_ = co_await std::move(opening);
-  }
-  [[nodiscard]] basic_state_member<Env>& inner() const noexcept { return *member_; }
+  using base::base;
+  using base::inner;
 
  private:
-  [[nodiscard]] channel_options hello() const override { return member_->hello(); }
-  void serve_member(basic_server<Env>& port) override { member_->serve_on(port); }
-  awaitable<void> close_member() override { return member_->close(); }
-  [[nodiscard]] lockstep::detail::checked_machine<Env>& checked() const override { return member_->machine_; }
-  [[nodiscard]] std::string not_ready() override { return member_->not_ready(); }
-  [[nodiscard]] std::string member_metrics() override { return member_->metrics_text(); }
-  awaitable<void> run_member() override { return member_->run(); }
-  [[nodiscard]] basic_snapshots<Env>& snapshots() const override { return member_->snapshots_; }
+  awaitable<void> run_member() override { return inner().run(); }
+  [[nodiscard]] basic_snapshots<Env>& snapshots() const override { return inner().snapshots_; }
   [[nodiscard]] std::size_t max_record_bytes() const override {
-    return member_->options_.ordering.log.max_payload_bytes - entry_head_bytes;
+    return inner().options_.ordering.log.max_payload_bytes - entry_head_bytes;
   }
 
   [[nodiscard]] typename base::member_role current_role() const override {
-    const auto& ordering = member_->node().core();
+    const auto& ordering = inner().node().core();
     typename base::member_role now;
     now.leader = ordering.leader() != this->id() || ordering.numbers_messages() ? ordering.leader() : 0;
     now.term = now.promised = ordering.epoch();
-    now.tenure = member_->leads() ? now.term : 0;
+    now.tenure = inner().leads() ? now.term : 0;
     now.has_state = snapshots().is_in_step();
     return now;
   }
-  [[nodiscard]] bool has_written() override { return member_->at().epoch == member_->node().core().epoch(); }
-  [[nodiscard]] bool may_lack_records() override { return !member_->options_.quorum_acks; }
+  [[nodiscard]] bool has_written() override { return inner().at().epoch == inner().node().core().epoch(); }
+  [[nodiscard]] bool may_lack_records() override { return !inner().options_.quorum_acks; }
 
-  [[nodiscard]] index_t acknowledged() const override { return member_->node().core().deliverable(); }
-  [[nodiscard]] std::uint64_t last_time_ns() const override { return member_->node().core().last_time_ns(); }
+  [[nodiscard]] index_t acknowledged() const override { return inner().node().core().deliverable(); }
+  [[nodiscard]] std::uint64_t last_time_ns() const override { return inner().node().core().last_time_ns(); }
 
   // Not say(), which would take the record to the next leader.
   bool append(bytes_view record) override {
-    basic_node<Env>& own = member_->node();
+    basic_node<Env>& own = inner().node();
     if (next_.n == 0 ||
         own.core().senders().check(next_.sender, next_.n, next_.since_ns).is != sender_table::what::next) {
       next_ = {this->env().random() | 1, 1, own.log_time_ns(), {}};
@@ -68,20 +54,19 @@ class service_engine final : public replicated::detail::fixed_engine<Env> {
     return true;
   }
   awaitable<bool> confirm(position last, time_point deadline) override {
-    while (this->leads_in(last.epoch) && member_->at().index < last.index && this->env().now() < deadline) {
+    while (this->leads_in(last.epoch) && inner().at().index < last.index && this->env().now() < deadline) {
       (void)co_await this->changed(deadline);
     }
-    co_return this->leads_in(last.epoch) && member_->at().index >= last.index;
+    co_return this->leads_in(last.epoch) && inner().at().index >= last.index;
   }
   awaitable<group_answer> take_lead(bool forces, duration limit) override {
-    if (!member_->leads()) {
+    if (!inner().leads()) {
       co_return replicated::detail::refused_answer("the sequencer elects its leader by itself, and takes no transfers");
     }
     if (!forces) co_return group_answer();
     co_return co_await this->begin_history(limit);
   }
 
-  std::unique_ptr<basic_state_member<Env>> member_;
   submission next_;
 };
 

@@ -108,6 +108,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
 
  private:
   friend class detail::service_engine<Env>;
+  friend class replicated::detail::engine_over<Env, basic_state_member, state_options>;
   using about = replicated::member_event::about;
 
   // Takes a snapshot in place of records that differ from it, but truncates nothing on the word of a source that may no

@@ -98,6 +98,7 @@ class basic_member final : basic_program<Env> {
 
  private:
   friend class detail::service_engine<Env>;
+  friend class replicated::detail::engine_over<Env, basic_member, member_options>;
   using about = replicated::member_event::about;
 
   static awaitable<std::unique_ptr<basic_member>> open_erased(

@@ -10,38 +10,24 @@ namespace lockstep::shipping {
 namespace detail {
 
 template <environment Env>
-class service_engine final : public replicated::detail::fixed_engine<Env> {
-  using base = replicated::detail::fixed_engine<Env>;
+class service_engine final : public replicated::detail::engine_over<Env, basic_member<Env>, member_options> {
+  using base = replicated::detail::engine_over<Env, basic_member<Env>, member_options>;
   using group_answer = replicated::group_answer;
 
  public:
-  using options_type = member_options;
-
-  service_engine(Env& env, options_type& options, const replicated::member_options& with,
-                 const replicated::detail::machine_access& machine)
-      : base(env, options, with, machine) {}
-  awaitable<void> open(const options_type& options, std::unique_ptr<replicated::detail::any_machine> machine) {
-    auto opening = basic_member<Env>::open_erased(this->env(), options, this->with_history(std::move(machine)));
-    member_ = co_await std::move(opening);
-  }
-  [[nodiscard]] basic_member<Env>& inner() const noexcept { return *member_; }
+  using base::base;
+  using base::inner;
 
  private:
-  [[nodiscard]] channel_options hello() const override { return member_->hello(); }
-  void serve_member(basic_server<Env>& port) override { member_->serve_on(port); }
-  awaitable<void> close_member() override { return member_->close(); }
-  [[nodiscard]] lockstep::detail::checked_machine<Env>& checked() const override { return member_->machine_; }
-  [[nodiscard]] std::string not_ready() override { return member_->not_ready(); }
-  [[nodiscard]] std::string member_metrics() override { return member_->metrics_text(); }
   awaitable<void> run_member() override {
-    member_->on_change_ = [this] { this->notify_changed(); };
-    return member_->run();
+    inner().on_change_ = [this] { this->notify_changed(); };
+    return inner().run();
   }
-  [[nodiscard]] basic_snapshots<Env>& snapshots() const override { return member_->node().store().snapshots(); }
-  [[nodiscard]] std::size_t max_record_bytes() const override { return member_->max_command_bytes(); }
+  [[nodiscard]] basic_snapshots<Env>& snapshots() const override { return inner().node().store().snapshots(); }
+  [[nodiscard]] std::size_t max_record_bytes() const override { return inner().max_command_bytes(); }
 
   [[nodiscard]] typename base::member_role current_role() const override {
-    basic_node<Env>& own = member_->node();
+    basic_node<Env>& own = inner().node();
     typename base::member_role now;
     now.term = own.latest().epoch;
     now.promised = std::max(now.term, own.core_.promised().epoch);
@@ -58,26 +44,26 @@ class service_engine final : public replicated::detail::fixed_engine<Env> {
     return now;
   }
   [[nodiscard]] index_t empty_epochs() const {
-    const history known = member_->node().store().summarize();
+    const history known = inner().node().store().summarize();
     return known.last.index - known.last_write.index;
   }
   [[nodiscard]] bool has_written() override { return empty_epochs() == 0; }
   // An earlier epoch without a record may have lost records too: its leader stopped before it began a history.
   [[nodiscard]] bool may_lack_records() override {
-    return empty_epochs() > 1 || member_->node().lossless_epoch_ != member_->at().epoch;
+    return empty_epochs() > 1 || inner().node().lossless_epoch_ != inner().at().epoch;
   }
 
   [[nodiscard]] index_t acknowledged() const override {
-    basic_node<Env>& own = member_->node();
+    basic_node<Env>& own = inner().node();
     const index_t durable = own.log().acked().index;
     return own.min_followers() == 0 ? durable : std::min(durable, own.followers_.confirmed());
   }
-  [[nodiscard]] std::uint64_t last_time_ns() const override { return member_->machine_.clock().last_ns(); }
+  [[nodiscard]] std::uint64_t last_time_ns() const override { return inner().machine_.clock().last_ns(); }
 
   bool append(bytes_view record) override {
-    basic_node<Env>& own = member_->node();
+    basic_node<Env>& own = inner().node();
     if (!own.draining_.empty()) return false;
-    const auto time = member_->state_.stamp(own.log().last().index + 1);
+    const auto time = inner().state_.stamp(own.log().last().index + 1);
     const std::array<bytes_view, 2> payload{bytes_view(time), record};
     try {
       (void)own.log().append(own.latest().epoch, payload, data_record);
@@ -89,7 +75,7 @@ class service_engine final : public replicated::detail::fixed_engine<Env> {
   }
   awaitable<bool> confirm(position last, time_point deadline) override {
     try {
-      co_await member_->node().acknowledged(last, 0, deadline);
+      co_await inner().node().acknowledged(last, 0, deadline);
     } catch (const error&) {
       co_return false;
     } catch (const replicated::apply_failed&) {  // it stops the member too
@@ -100,15 +86,15 @@ class service_engine final : public replicated::detail::fixed_engine<Env> {
 
   [[nodiscard]] bool is_receiving(node_id successor, index_t record) const override {
     bool lacks_it = false;
-    member_->node().followers_.for_each([&](const std::string& name, bool is_connected, index_t acked) {
-      lacks_it = lacks_it || (name == member_->name_of(successor) && is_connected && acked < record);
+    inner().node().followers_.for_each([&](const std::string& name, bool is_connected, index_t acked) {
+      lacks_it = lacks_it || (name == inner().name_of(successor) && is_connected && acked < record);
     });
     return lacks_it;
   }
   awaitable<group_answer> take_lead(bool forces, duration limit) override {
     group_answer done;
     try {
-      const std::string loss = co_await member_->node().promote_until(saturating_add(this->env().now(), limit), forces);
+      const std::string loss = co_await inner().node().promote_until(saturating_add(this->env().now(), limit), forces);
       done.result.append(as_bytes(loss));
     } catch (const error& why) {
       if (why.kind() == fault::outcome_unknown) co_return lockstep::detail::timed_out_answer();
@@ -117,8 +103,6 @@ class service_engine final : public replicated::detail::fixed_engine<Env> {
     }
     co_return done;
   }
-
-  std::unique_ptr<basic_member<Env>> member_;
 };
 
 }  // namespace detail

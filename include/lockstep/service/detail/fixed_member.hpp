@@ -6,6 +6,31 @@
 
 namespace lockstep::replicated::detail {
 
+/// The part of a fixed_engine that is the same for each type of untyped member.
+template <environment Env, class Member, class Options>
+class engine_over : public fixed_engine<Env> {
+ public:
+  using options_type = Options;
+
+  engine_over(Env& env, Options& options, const member_options& with, const machine_access& machine)
+      : fixed_engine<Env>(env, options, with, machine) {}
+  awaitable<void> open(const Options& options, std::unique_ptr<any_machine> machine) {
+    auto opening = Member::open_erased(this->env(), options, this->with_history(std::move(machine)));
+    member_ = co_await std::move(opening);
+  }
+  [[nodiscard]] Member& inner() const noexcept { return *member_; }
+
+ private:
+  [[nodiscard]] channel_options hello() const final { return member_->hello(); }
+  void serve_member(basic_server<Env>& port) final { member_->serve_on(port); }
+  awaitable<void> close_member() final { return member_->close(); }
+  [[nodiscard]] lockstep::detail::checked_machine<Env>& checked() const final { return member_->machine_; }
+  [[nodiscard]] std::string not_ready() final { return member_->not_ready(); }
+  [[nodiscard]] std::string member_metrics() final { return member_->metrics_text(); }
+
+  std::unique_ptr<Member> member_;
+};
+
 /// What service_member::untyped() returns outside Raft.
 template <environment Env, class Engine, state_machine Machine>
 class fixed_member : member_sessions<Machine>, public basic_serving_member<Env> {

@@ -21,6 +21,11 @@
 
 #include <deque>
 
+namespace lockstep::replicated::detail {
+template <environment Env, class Member, class Options>
+class engine_over;
+}  // namespace lockstep::replicated::detail
+
 namespace lockstep::detail {
 
 /// Two members may have different records at one index, so each checkpoint comes with its position.
