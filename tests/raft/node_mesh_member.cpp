@@ -34,6 +34,8 @@ class mesh_member_test : public testing::Test {
       if (done.ok()) leader = id;
       reply = std::move(done.result);
     });
+    self->on_event([this](const member_event& it) { events += it.text + "\n"; });
+    members[id] = self.get();
     task_group running(on.get_executor());
     running.spawn(serve(on, *self, address(options.members[id])));
     const std::string request = std::to_string(id);
@@ -51,6 +53,8 @@ class mesh_member_test : public testing::Test {
     nodes[id]->start([this, id](sim::env& on) { return live(on, id); });
   }
 
+  std::map<node_id, member_type*> members;
+  std::string events;
   node_id leader = 0;
   duration longest_limit{};
   std::set<node_id> answered;
@@ -70,6 +74,21 @@ TEST_F(mesh_member_test, forwards_requests_to_the_leader_and_to_its_successor) {
   nodes[first]->crash();
   answered.clear();
   EXPECT_TRUE(in.run_until([&] { return answered.size() == 2 && leader != first; }, 30s));
+}
+
+TEST_F(mesh_member_test, answers_what_every_member_does) {
+  start(1);
+  in.run_for(5s);
+  EXPECT_NE(members[1]->not_ready(), "");
+  start(2);
+  start(3);
+  in.run_for(5s);
+  for (const auto& [id, each] : members) {
+    EXPECT_EQ(each->leads(), id == leader);
+    EXPECT_EQ(each->not_ready(), "");
+    EXPECT_NE(each->metrics_text().find("lockstep_is_leader{"), std::string::npos);
+  }
+  EXPECT_NE(events.find("node " + std::to_string(leader) + " leads in term"), std::string::npos) << events;
 }
 
 }  // namespace

@@ -20,6 +20,7 @@
 #include "lockstep/async/close_once.hpp"
 #include "lockstep/async/first_failure.hpp"
 #include "lockstep/flow/admission_queue.hpp"
+#include "lockstep/raft/detail/member/watcher.hpp"
 #include "lockstep/raft/node.hpp"
 #include "lockstep/rpc/mesh.hpp"
 #include "lockstep/rpc/mesh_calls.hpp"
@@ -58,6 +59,8 @@ class basic_mesh_member {
 
   /// Required before run() and ask_leader().
   void on_request(handler with) { handler_ = std::move(with); }
+  /// Call it before run(). `report` must not throw or destroy the member.
+  void on_event(std::function<void(const member_event&)> report) { events_.emplace(std::move(report)); }
   /// The server's handshake options. Valid while the member exists.
   [[nodiscard]] channel_options hello() const { return mesh_.hello(); }
   /// Call it before the server runs. Close the server before destroying the member.
@@ -70,6 +73,7 @@ class basic_mesh_member {
   awaitable<void> run() {
     mesh_.set_members(members_);
     watching_.spawn(leave_former_leaders());
+    if (events_) watching_.spawn(report_events(*events_));
     co_await node_->run();
   }
   /// Idempotent. Cancellation: not honoured.
@@ -90,6 +94,13 @@ class basic_mesh_member {
     co_await handler_(request, reply, limit);
     co_return error_code();
   }
+
+  /// A deposed leader notices late.
+  [[nodiscard]] bool leads() const { return node_->core().leader() == node_->core().id(); }
+  /// Why clients should use another member. Empty: this one is ready.
+  [[nodiscard]] std::string not_ready() const { return node_->status().not_ready; }
+  /// Prometheus text; docs/embedding.md has the names.
+  [[nodiscard]] std::string metrics_text() const { return raft::metrics_text(node_->status(), 0, node_->vitals()); }
 
   [[nodiscard]] node_type& node() noexcept { return *node_; }
   [[nodiscard]] basic_mesh<Env>& mesh() noexcept { return mesh_; }
@@ -140,6 +151,11 @@ class basic_mesh_member {
     }
   }
 
+  // A status is too expensive for every step.
+  awaitable<void> report_events(detail::member_watcher& to) {
+    for (;; co_await sleep_for(env_, std::chrono::milliseconds(250))) (void)to.look(node_->status(), env_.now());
+  }
+
   awaitable<void> close_parts() {
     first_failure failure;
     co_await failure.of(node_->close());
@@ -173,6 +189,7 @@ class basic_mesh_member {
   basic_mesh<Env> mesh_;
   basic_mesh_calls<Env> calls_;
   handler handler_;
+  std::optional<detail::member_watcher> events_;
   admission_queue<Env> forwarding_;
   task_group watching_;
   gate callers_;  // held by forward()
