@@ -268,6 +268,8 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     co_return found;
   }
   snapshot_provider& snapshots() override { return snapshots_; }
+  [[nodiscard]] bool is_held() override { return !snapshots_.holds().empty(); }
+  awaitable<void> wait_while_held() override { return snapshots_.wait_while_held(); }
   awaitable<gate::holder> freeze() override { return snapshots_.freeze(); }
   [[nodiscard]] bool can_rewind_to(index_t keep) const override { return snapshots_.can_rewind_to(keep); }
   awaitable<void> truncate(index_t keep) override { return snapshots_.rewind(keep); }

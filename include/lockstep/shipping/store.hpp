@@ -58,7 +58,7 @@ class basic_store {
   bool apply_some() { return apply_within(time_slice<Env>(env_)); }
   /// Whether keep_applying() works off more than one slice. Wait for it then: many callers of apply_some() would
   /// together block the thread.
-  [[nodiscard]] bool has_backlog() { return is_kept_applying_ && has_used_slice_ && can_apply(); }
+  [[nodiscard]] bool has_backlog() { return is_kept_applying_ && (has_used_slice_ || is_held()) && can_apply(); }
   /// When the state has last come closer to the log.
   [[nodiscard]] time_point progressed_at() const { return snapshots_.is_reloading() ? env_.now() : applied_at_; }
   /// Called after records were applied, or the state was replaced.
@@ -88,6 +88,7 @@ class basic_store {
   awaitable<void> open();
   awaitable<void> catch_up();
   awaitable<void> apply_for_ever();
+  [[nodiscard]] bool is_held() { return !snapshots_.holds().empty(); }
   [[nodiscard]] bool can_apply() {
     return state_.at().index < std::min(applicable().index, held_after_) && snapshots_.is_in_step();
   }
@@ -166,7 +167,7 @@ awaitable<void> basic_store<Env>::close() {
 
 template <environment Env>
 bool basic_store<Env>::apply_within(const time_slice<Env>& slice) {
-  if (!can_apply()) return false;
+  if (!can_apply() || is_held()) return false;
   has_used_slice_ = false;
   while (!has_used_slice_ && can_apply()) apply_batch(slice);
   note_applied();
@@ -202,7 +203,9 @@ void basic_store<Env>::apply_batch(const time_slice<Env>& slice) {
 template <environment Env>
 awaitable<void> basic_store<Env>::catch_up() {
   for (;;) {
-    if (!snapshots_.must_reload()) {
+    if (is_held()) {
+      co_await snapshots_.wait_while_held();
+    } else if (!snapshots_.must_reload()) {
       time_slice<Env> slice(env_);
       if (!apply_within(slice) || !has_used_slice_) co_return;
       co_await slice.yield();

@@ -160,6 +160,13 @@ class basic_snapshots final : public snapshot_provider {
   [[nodiscard]] std::uint64_t repairs() const noexcept { return repairs_; }
   /// Held by each coroutine that uses the state or changes the files.
   [[nodiscard]] gate& lock() noexcept { return lock_; }
+  /// Held while a snapshot reads the state itself instead of a view. No record may be applied then.
+  [[nodiscard]] gate& holds() noexcept { return holds_; }
+  /// Cancellation: throws operation_aborted.
+  awaitable<void> wait_while_held() {
+    const error_code cancelled = co_await holds_.wait_until_empty();
+    if (cancelled) throw system_error(cancelled);
+  }
   /// Removes the files of interrupted snapshots, whose space the log may need. A transfer that can resume stays.
   void drop_unfinished();
 
@@ -213,6 +220,7 @@ class basic_snapshots final : public snapshot_provider {
   std::uint64_t repairs_ = 0;
   timed_waits<Env> due_;
   gate lock_;
+  gate holds_{env_.get_executor()};
   gate freezes_{env_.get_executor()};
 };
 

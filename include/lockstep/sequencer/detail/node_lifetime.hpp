@@ -240,6 +240,7 @@ awaitable<void> basic_node<Env>::deliver_old(index_t end) {
   const time_point until = saturating_add(env_.now(), detail::repair_patience(options_));
   for (;;) {
     try {
+      if (state_ && state_->is_held()) co_await state_->wait_while_held();
       time_slice<Env> slice(env_);
       if (deliverer_.deliver_up_to(end, slice, submissions_)) co_await slice.yield();
       co_return;

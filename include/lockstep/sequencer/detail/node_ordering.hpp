@@ -423,7 +423,7 @@ void basic_node<Env>::deliver_some() {
   if (const index_t end = core_->deliverable(); end > core_->delivered() && !delivery_pauses_) {
     mark_.advance(end);
     const time_slice<Env> slice(env_);
-    delivery_pauses_ = deliverer_.deliver_up_to(end, slice, submissions_);
+    delivery_pauses_ = (state_ && state_->is_held()) || deliverer_.deliver_up_to(end, slice, submissions_);
     const effects& answers = core_->confirm_delivery(std::min(end, delivered().index));
     outbox_.send(answers);
     pass_answers(answers);
@@ -442,6 +442,7 @@ void basic_node<Env>::deliver_some() {
 template <environment Env>
 awaitable<void> basic_node<Env>::pause_delivery(time_slice<Env> after) {
   co_await after.yield();
+  if (state_ && state_->is_held()) co_await state_->wait_while_held();
   delivery_pauses_ = false;
   tick_soon();
 }

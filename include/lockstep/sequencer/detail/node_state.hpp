@@ -26,6 +26,9 @@ class kept_state {
   virtual awaitable<std::optional<stored_state>> reload() = 0;
   virtual snapshot_provider& snapshots() = 0;
 
+  /// See basic_snapshots::holds().
+  [[nodiscard]] virtual bool is_held() = 0;
+  virtual awaitable<void> wait_while_held() = 0;
   /// See basic_snapshots::freeze().
   virtual awaitable<gate::holder> freeze() = 0;
   /// Whether the state can be rebuilt without the records after `keep`. Otherwise truncate() empties the log.

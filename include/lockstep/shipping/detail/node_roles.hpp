@@ -178,6 +178,7 @@ awaitable<void> basic_node<Env>::begin_epoch(epoch_t epoch) {
   const record_kind kind = state_.write_claim(own, payload);
   const position at = log().append(epoch, payload.view(), kind);
   co_await log().sync();
+  co_await store_.snapshots().wait_while_held();
   while (state_.at().index < at.index && store_.apply_some()) continue;
   program_.report({about::leader, false, "leading in epoch " + std::to_string(epoch)});
 }

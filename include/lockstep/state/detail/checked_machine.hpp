@@ -52,6 +52,7 @@ class checked_machine {
         checks_(options.id, static_cast<std::uint64_t>(std::max(options_.period, duration(1)).count())),
         room_(env, options.id, rules, snapshots, others_, [this] { warn(about::own_trouble, no_room_text); }),
         lock_(snapshots.lock()),
+        holds_(snapshots.holds()),
         tasks_(env.get_executor()) {
     for (const auto& [id, where] : options.members) {
       members_.voters.incoming.insert(id);
@@ -90,6 +91,7 @@ class checked_machine {
 
   /// @param next  its session is the sender, which the machine sees only for a session_record.
   void apply(replicated::entry next, record_kind kind) {
+    assert(holds_.empty());
     if (failure_) throw replicated::apply_failed(*failure_);
     if (kind != session_record) next.session = 0;
     sessions_.on_applied(kind);
@@ -210,7 +212,7 @@ class checked_machine {
   }
 
   awaitable<void> write_state(replicated::snapshot_sink& file) {
-    watched_sink<Env> to(env_, file, &room_);
+    watched_sink<Env> to(env_, file, room_, holds_);
     try {
       co_await machine_->snapshot(to);
     } catch (const replicated::unrestorable_state& why) {  // the older snapshot and the log stay
@@ -239,7 +241,7 @@ class checked_machine {
     hashed_ = of;
     hashing_sink<Env> to(env_, options_.max_state_bytes);
     first_failure failure;
-    watched_sink<Env> watched(env_, to, nullptr);
+    watched_sink<Env> watched(env_, to);
     co_await failure.of(machine_->digest(watched));
     is_too_large_ = watched.count() > options_.max_state_bytes;
     advise(watched);
@@ -310,6 +312,7 @@ class checked_machine {
   log_clock<Env> clock_{env_, /*follows_calendar=*/false};
   room_keeper<Env> room_;
   gate& lock_;
+  gate& holds_;
   task_group tasks_;
 };
 

@@ -47,12 +47,13 @@ class hashing_sink final : public replicated::snapshot_sink {
       const bytes_view piece = bytes.first(std::min(bytes.size(), 2 * state_bytes_per_turn));
       hash.add(piece);
       bytes = bytes.subspan(piece.size());
-      if (pace_.is_due_after(piece.size())) co_await pace_.yield();
+      if (yields && pace_.is_due_after(piece.size())) co_await pace_.yield();
     }
   }
 
   xxh3_stream hash;
   std::uint64_t count = 0;
+  bool yields = true;
 
  private:
   const std::uint64_t most_bytes_;

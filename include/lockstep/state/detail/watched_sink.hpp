@@ -1,18 +1,24 @@
 // watched_sink: passes a state on, and notes its size and how long its machine took to capture it.
 #pragma once
 
+#include "lockstep/async/gate.hpp"
 #include "lockstep/state/detail/disk_reserve.hpp"
 #include "lockstep/state/detail/hashing_sink.hpp"
 
 namespace lockstep::detail {
 
-/// Construct it just before the machine's snapshot() or digest() is called.
+/// Construct it just before the machine's snapshot() or digest() is called. It offers the machine a hold.
 template <environment Env>
-class watched_sink final : public replicated::snapshot_sink {
+class watched_sink final : public replicated::snapshot_sink, replicated::detail::state_hold {
  public:
-  /// @param disk  null if `to` is no file.
-  watched_sink(Env& env, replicated::snapshot_sink& to, disk_reserve<Env>* disk)
-      : env_(env), to_(to), disk_(disk), began_(env.now()), pace_(env) {}
+  /// @param holds  no record is applied while it has a holder.
+  watched_sink(Env& env, replicated::snapshot_sink& file, disk_reserve<Env>& disk, gate& holds)
+      : env_(env), to_(file), disk_(&disk), holds_(&holds) {
+    offered_hold = this;
+  }
+  /// A hash may begin within apply(), so its hold keeps the thread. The sink's limit bounds that time.
+  watched_sink(Env& env, hashing_sink<Env>& hash) : env_(env), to_(hash), hash_(&hash) { offered_hold = this; }
+  watched_sink(const watched_sink&) = delete;
 
   awaitable<void> write(bytes_view bytes) override {
     if (count_ == 0) pause_ = env_.now() - began_;
@@ -33,6 +39,22 @@ class watched_sink final : public replicated::snapshot_sink {
   }
 
  private:
+  void begin() override {
+    began_ = env_.now();
+    if (holds_) held_.emplace(*holds_);
+    if (hash_) hash_->yields = false;
+  }
+  awaitable<void> between_pieces() override {
+    if (holds_) co_await pace_.yield();
+  }
+  // The machine gives its own advice about that time.
+  std::chrono::nanoseconds end() override {
+    held_.reset();
+    if (hash_) hash_->yields = true;
+    const time_point now = env_.now();
+    return now - std::exchange(began_, now);
+  }
+
   awaitable<void> write_and_yield(bytes_view bytes) {
     co_await to_.write(bytes);
     co_await pace_.yield();
@@ -40,9 +62,12 @@ class watched_sink final : public replicated::snapshot_sink {
 
   Env& env_;
   replicated::snapshot_sink& to_;
-  disk_reserve<Env>* const disk_;
-  const time_point began_;
-  stream_pace<Env> pace_;
+  disk_reserve<Env>* const disk_ = nullptr;
+  gate* const holds_ = nullptr;
+  hashing_sink<Env>* const hash_ = nullptr;
+  std::optional<gate::holder> held_;
+  time_point began_ = env_.now();
+  stream_pace<Env> pace_{env_};
   duration pause_{};
   std::uint64_t count_ = 0;
 };
