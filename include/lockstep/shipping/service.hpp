@@ -98,8 +98,7 @@ class service_engine final : public replicated::detail::engine_over<Env, basic_m
       done.result.append(as_bytes(loss));
     } catch (const error& why) {
       if (why.kind() == fault::outcome_unknown) co_return lockstep::detail::timed_out_answer();
-      done.error = errc::remote_failure;
-      done.text = why.what();
+      done = replicated::detail::refused_answer(why.what());
     }
     co_return done;
   }

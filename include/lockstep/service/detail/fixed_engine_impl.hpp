@@ -269,7 +269,8 @@ awaitable<group_answer> fixed_engine<Env>::operate(std::uint32_t method, bytes_v
   const node_id leader = current_role().leader;
   if (machine_.table->promises_grace() && leader != 0 && leader != id_) {  // it is sending a long record
     group_answer done = co_await forward_transfer(leader, arguments, deadline);
-    if (done.ok() || has_stopped_ || env_.now() >= deadline) co_return done;
+    const bool has_answered = done.error != errc::not_leader && done.error != errc::timed_out;
+    if (has_answered || has_stopped_ || env_.now() >= deadline) co_return done;
   }
   co_return co_await transfer(arguments, deadline);
 }
@@ -322,6 +323,7 @@ awaitable<group_answer> fixed_engine<Env>::begin_history(duration limit) {
 template <environment Env>
 awaitable<group_answer> fixed_engine<Env>::snapshot(duration limit) {
   const time_point deadline = saturating_add(env_.now(), limit);
+  checked().room().renew_allowance();
   for (const index_t wanted = checked().at().index; snapshots().at().index < wanted;) {
     if (has_stopped_ || env_.now() >= deadline) co_return lockstep::detail::timed_out_answer();
     (void)snapshots().request(wanted);
