@@ -1,5 +1,5 @@
 // Members compare their results and states.
-#include "group.hpp"
+#include "each_engine.hpp"
 
 namespace lockstep::raft::test::comparing {
 namespace {
@@ -67,7 +67,7 @@ awaitable<void> propose_forever(sim::env& on, cluster of, node_id id, std::strin
   co_await running.join();
 }
 
-class service_divergence : public service_fixture {
+class service_divergence : public engine_fixture {
  protected:
   service_divergence() {
     group.options().checks = check_options();  // as outside the simulator
@@ -76,8 +76,13 @@ class service_divergence : public service_fixture {
       if (it.is == member_event::about::divergence) reports[run.in().current_node()->name] = it.text;
     };
   }
+  template <class Service>
+  void launch(node_id id) {
+    with_engine<Service>([&]<class Chosen>(Chosen) { group.run_version<Chosen>(id); });
+  }
+  static std::string after_first_command() { return "after record " + std::to_string(record(5)); }
   void start_with_odd_member_3() {
-    group.run_version<counting<2>>(3);
+    launch<counting<2>>(3);
     start<counting<1>>({1, 2});
   }
   void add_for(duration how_long, bool shows) {
@@ -92,39 +97,43 @@ class service_divergence : public service_fixture {
   std::map<std::string, std::string> reports;
 };
 
-TEST_F(service_divergence, the_odd_member_of_an_idle_group_stops_within_30_s_although_no_answer_differs) {
+INSTANTIATE_TEST_SUITE_P(under, service_divergence, all_engines(), engine_name);
+using raft_service_divergence = service_divergence;
+INSTANTIATE_TEST_SUITE_P(under, raft_service_divergence, testing::Values("raft"), engine_name);
+
+TEST_P(service_divergence, the_odd_member_of_an_idle_group_stops_within_30_s_although_no_answer_differs) {
   start_with_odd_member_3();
   add_for(1ms, false);
-  EXPECT_EQ(stop_of(3, 30s),
-            "divergence: the state after record 5 differs from that of nodes 1, 2; this node is in the minority, and "
-            "must be replaced");
+  EXPECT_EQ(stop_of(3, 30s), "divergence: the state " + after_first_command() +
+                                 " differs from that of nodes 1, 2; this node is in the minority, and "
+                                 "must be replaced");
   add_for(1ms, false);
   EXPECT_EQ(stops.size(), 1U);
 }
 
-TEST_F(service_divergence, the_odd_member_of_a_busy_group_stops_within_30_s) {
+TEST_P(service_divergence, the_odd_member_of_a_busy_group_stops_within_30_s) {
   start_with_odd_member_3();
   add_for(30s, false);
   EXPECT_THAT(stop_of(3, 0s), HasSubstr("the state after record"));
   EXPECT_EQ(stops.size(), 1U);
 }
 
-TEST_F(service_divergence, the_odd_member_stops_again_soon_after_its_restart) {
+TEST_P(service_divergence, the_odd_member_stops_again_soon_after_its_restart) {
   start_with_odd_member_3();
   add_for(1ms, false);
   (void)stop_of(3);
   stops.clear();
-  EXPECT_THAT(stop_of(3, 2s), HasSubstr("divergence"));
+  EXPECT_THAT(stop_of(3, is_raft() ? 2s : 10s), HasSubstr("divergence"));
 }
 
-TEST_F(service_divergence, results_are_compared_also_if_the_state_is_too_large) {
+TEST_P(service_divergence, results_are_compared_also_if_the_state_is_too_large) {
   group.options().checks.max_state_bytes = 1;
   start_with_odd_member_3();
   add_for(30s, true);
   EXPECT_THAT(stop_of(3, 0s), ContainsRegex("a result of the records [0-9]+ to [0-9]+ differs"));
 }
 
-TEST_F(service_divergence, a_large_state_is_compared_on_request) {
+TEST_P(raft_service_divergence, a_large_state_is_compared_on_request) {
   group.options().checks.max_state_bytes = 1000;
   start_with_odd_member_3();
   auto client = client_of<counting<1>>(at(1));
@@ -135,27 +144,28 @@ TEST_F(service_divergence, a_large_state_is_compared_on_request) {
   EXPECT_THAT(stop_of(3, 0s), HasSubstr("the state after record"));
 }
 
-TEST_F(service_divergence, without_a_majority_all_report_it_and_go_on) {
-  group.run_version<counting<1>>(1);
-  group.run_version<counting<2>>(2);
+TEST_P(service_divergence, without_a_majority_all_report_it_and_go_on) {
+  launch<counting<1>>(1);
+  launch<counting<2>>(2);
   start<counting<3>>({3});
   add_for(1ms, false);
   wait_until([&] { return reports.size() == 3; }, 30s);
   add_for(60s, false);
-  EXPECT_THAT(reports.at("bank2"), HasSubstr("after record 5 differs from that of nodes 1, 3, and no majority"));
+  EXPECT_THAT(reports.at("bank2"),
+              HasSubstr(after_first_command() + " differs from that of nodes 1, 3, and no majority"));
   EXPECT_TRUE(stops.empty());
 }
 
-TEST_F(service_divergence, the_simulator_stops_at_any_difference) {
+TEST_P(service_divergence, the_simulator_stops_at_any_difference) {
   group.options().checks = check_options();
-  group.run_version<counting<1>>(1);
+  launch<counting<1>>(1);
   start<counting<2>>({2});
   add_for(1ms, false);
   wait_until([&] { return !stops.empty(); }, 30s);
   EXPECT_THAT(stops.begin()->second, HasSubstr("no majority"));
 }
 
-TEST_F(service_divergence, the_simulator_finds_a_wrong_restore) {
+TEST_P(service_divergence, the_simulator_finds_a_wrong_restore) {
   start<service<forgetful, add>>();
   auto client = client_of<service<forgetful, add>>();
   get(client.apply(add()));
@@ -163,8 +173,8 @@ TEST_F(service_divergence, the_simulator_finds_a_wrong_restore) {
   EXPECT_THAT(stop_of(1, 0s), HasSubstr("divergence"));
 }
 
-TEST_F(service_divergence, restarts_and_snapshots_cause_no_alarm) {
-  group.options().snapshot_after_bytes = 700;
+TEST_P(service_divergence, restarts_and_snapshots_cause_no_alarm) {
+  compact(700, 1);
   start<counting<1>>();
   for (node_id round = 0; round < 12; ++round) {
     add_for(std::chrono::seconds(round), true);
@@ -174,14 +184,14 @@ TEST_F(service_divergence, restarts_and_snapshots_cause_no_alarm) {
   EXPECT_TRUE(reports.empty());
 }
 
-TEST_F(service_divergence, any_state_machine_is_compared) {
+TEST_P(raft_service_divergence, any_state_machine_is_compared) {
   for (const node_id id : {1U, 2U, 3U}) {
     start_plain(id, [&, id](sim::env& on) { return propose_forever<0>(on, group.cluster(), id, id == 2 ? "b" : "a"); });
   }
   EXPECT_THAT(stop_of(2, 30s), HasSubstr("divergence: a result"));
 }
 
-TEST_F(service_divergence, different_versions_of_a_state_machine_are_not) {
+TEST_P(raft_service_divergence, different_versions_of_a_state_machine_are_not) {
   start_plain(2, [&](sim::env& on) { return propose_forever<1>(on, group.cluster(), 2, "b"); });
   for (const node_id id : {1U, 3U}) {
     start_plain(id, [&, id](sim::env& on) { return propose_forever<0>(on, group.cluster(), id, "a"); });

@@ -30,12 +30,26 @@ class engine_fixture : public service_fixture, public testing::WithParamInterfac
     return "cannot apply record " + std::to_string(record(under_raft));
   }
 
+  static bool is_raft() { return GetParam() == "raft"; }
+
+  /// Calls `use(Service())` with the service under this test's engine, which gets Raft's options for log and checks.
+  template <class Service, class Use>
+  auto with_engine(Use use) {
+    sequencer_options().ordering.log = shipping_options().log = group.options().log;
+    sequencer_options().checks = shipping_options().checks = group.options().checks;
+    if (is_raft()) return use(Service());
+    return GetParam() == "sequencer" ? use(under<sequencer::service, Service>())
+                                     : use(under<shipping::service, Service>());
+  }
   template <class Service>
   void start(std::initializer_list<node_id> ids = {1, 2, 3}) {
-    sequencer_options().ordering.log = shipping_options().log = group.options().log;
-    if (GetParam() == "raft") service_fixture::start<Service>(ids);
-    if (GetParam() == "sequencer") service_fixture::start<under<sequencer::service, Service>>(ids);
-    if (GetParam() == "shipping") service_fixture::start<under<shipping::service, Service>>(ids);
+    with_engine<Service>([&]<class Chosen>(Chosen) { service_fixture::start<Chosen>(ids); });
+  }
+  void compact(std::uint64_t snapshot_after_bytes, std::uint64_t keep_log_bytes) {
+    compaction_options& others = shipping_options().snapshots;
+    group.options().snapshot_after_bytes = others.snapshot_after_bytes = snapshot_after_bytes;
+    group.options().keep_log_bytes = others.keep_log_bytes = keep_log_bytes;
+    sequencer_options().snapshots = others;
   }
 };
 

@@ -1,5 +1,5 @@
 // A member builds large answers no faster than its client takes them.
-#include "group.hpp"
+#include "each_engine.hpp"
 
 namespace lockstep::raft::test::slow_readers {
 namespace {
@@ -25,7 +25,7 @@ struct source {
 using source_service = service<source, touch, fetch, take>;
 
 // The reads go directly through rpc, because a raft::client would hold them back.
-class service_slow_reader : public service_fixture {
+class service_slow_reader : public engine_fixture {
  protected:
   service_slow_reader() {
     start<source_service>();
@@ -61,24 +61,27 @@ class service_slow_reader : public service_fixture {
   }
 
   static constexpr std::uint32_t large = 1 << 20;
-  basic_rpc_client<sim::env> rpc{visitor(), rpc_client_options(at(1).members, client_purpose, "bank")};
+  const node_id reader = GetParam() == "sequencer" ? 3 : 1;  // outside Raft, the leader
+  basic_rpc_client<sim::env> rpc{visitor(), rpc_client_options(at(reader).members, client_purpose, "bank")};
   std::shared_ptr<basic_rpc_peer<sim::env>> peer;
   int answered = 0;
 };
 
-TEST_F(service_slow_reader, single_reads_wait_after_their_barrier) {
+INSTANTIATE_TEST_SUITE_P(under, service_slow_reader, all_engines(), engine_name);
+
+TEST_P(service_slow_reader, single_reads_wait_after_their_barrier) {
   for (int i = 0; i < 40; ++i) (void)begin(read_alone(large));
   wait_until([this] { return answered == 4; });
-  EXPECT_LT(answers_built, 20);
+  EXPECT_LT(answers_built, is_raft() ? 20 : 24);
 }
 
-TEST_F(service_slow_reader, batches_wait_after_their_barrier) {
+TEST_P(service_slow_reader, batches_wait_after_their_barrier) {
   for (int i = 0; i < 40; ++i) (void)begin(read_in_batch());
   wait_until([this] { return answered == 4; });
   EXPECT_LT(answers_built, 10);
 }
 
-TEST_F(service_slow_reader, commands_with_long_results_wait_at_their_client) {
+TEST_P(service_slow_reader, commands_with_long_results_wait_at_their_client) {
   auto by = client_of<source_service>();
   for (int i = 0; i < 48; ++i) (void)begin(take_by(by));
   int most_unread = 0;

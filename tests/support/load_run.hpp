@@ -237,9 +237,11 @@ class run {
   }
 
   awaitable<void> transfer(sim::env& on) {
-    client by(on, group_.cluster());
     co_await sleep_for(on, begins + plan_.transfer_after - elapsed());
     const node_id successor = leader_ % 3 + 1;
+    raft::client_options options;
+    options.members.emplace_back(group_.cluster().members.at(successor));  // as lockstep-ctl does
+    client by(on, group_.cluster(), options);
     (void)co_await by.untyped().transfer(successor, 1min);
     co_await sleep_for(on, 1500ms);
     seen_.has_transferred = leader_ == successor;

@@ -1,6 +1,7 @@
 // A service with everything that an engine must carry: reads, changes, timers, sessions, and a second version.
 #pragma once
 
+#include "costly.hpp"
 #include "lockstep/service.hpp"
 
 #include <map>
@@ -16,6 +17,8 @@ struct remind {
   std::uint64_t after_ms = 0;
 };
 struct look {};
+/// Makes the state so large and slow that a snapshot reads it in pieces.
+struct grow {};
 
 /// `chain` is a hash of all additions so far, so it names a history.
 struct added {
@@ -32,6 +35,7 @@ struct state {
   static constexpr unsigned oldest_version = Version / 2;
   using change = added;
 
+  std::map<int, std::pair<std::string, costly>> bulk;
   std::map<std::uint64_t, std::uint64_t> counts;
   std::uint64_t total = 0, chain = 0;
   std::set<std::int64_t> reminders;
@@ -47,6 +51,10 @@ struct state {
   void apply(const remind& wanted, const replicated::context& now) {
     reminders.insert((now.time + std::chrono::milliseconds(wanted.after_ms)).time_since_epoch().count());
   }
+  void apply(const grow&, const replicated::context&) {
+    for (int key = 0; key < 2; ++key)
+      bulk[key] = {std::string(replicated::detail::snapshot_piece, 'g'), {std::chrono::milliseconds(30)}};
+  }
   [[nodiscard]] summary read(const look&) const { return {total, reminders.size(), sessions.size()}; }
 
   void session_ended(replicated::session_id gone, const replicated::context&) { sessions.erase(gone); }
@@ -58,6 +66,6 @@ struct state {
 };
 
 template <template <class...> class Engine, unsigned Version = 0>
-using service = Engine<state<Version>, add, remind, look>;
+using service = Engine<state<Version>, add, remind, look, grow>;
 
 }  // namespace lockstep::tally
