@@ -84,7 +84,7 @@ class basic_command_session {
   awaitable<group_answer> open(time_point deadline);
   awaitable<group_answer> send(const session_request& what, time_point deadline);
   awaitable<void> start_keepalives(task_group& tasks, const keepalive_call& bypass);
-  awaitable<void> send_keepalive(session_id of, const keepalive_call& bypass);
+  awaitable<void> send_keepalive(session_id of, const keepalive_call& bypass, bool only_bypasses);
   void check(group_answer& answer, time_point began);
   [[nodiscard]] group_answer window_full(std::size_t queued_before) const;
   void forget(session_id gone) {
@@ -275,13 +275,15 @@ awaitable<void> basic_command_session<Env>::keep_alive(keepalive_call bypass) {
 }
 
 template <environment Env>
-awaitable<void> basic_command_session<Env>::send_keepalive(session_id of, const keepalive_call& bypass) {
+awaitable<void> basic_command_session<Env>::send_keepalive(session_id of, const keepalive_call& bypass,
+                                                           bool only_bypasses) {
   byte_buffer request;
   encode_session_request(request, keep_session_alive{of, base_ + window_.acknowledged()});
   const time_point began = env_.now();
   const time_point deadline = saturating_add(began, expiry());
   group_answer answer;
   if (bypass) answer = co_await bypass(request.view(), deadline);
+  if (only_bypasses && !answer.ok()) co_return;
   if (!bypass || !answer.ok()) answer = co_await route_.ask(propose_method, request.view(), deadline);
   check(answer, began);
   if (answer.ok() && decode_session_response(answer.result.view())->status != session_status::done) forget(of);
@@ -297,10 +299,13 @@ awaitable<void> basic_command_session<Env>::start_keepalives(task_group& tasks, 
     const time_point now = env_.now();
     if (session_ != 0 && due <= now) {
       tried = now;
-      tasks.spawn(send_keepalive(session_, bypass));
-      continue;
+      tasks.spawn(send_keepalive(session_, bypass, /*only_bypasses=*/false));
     }
-    timer.expires_at(session_ == 0 ? saturating_add(now, pause) : due);
+    // After a failover it may have got behind a long command that is sent again.
+    const bool is_unanswered = bypass && session_ != 0 && confirmed_ < tried;
+    if (is_unanswered && tried < now) tasks.spawn(send_keepalive(session_, bypass, /*only_bypasses=*/true));
+    const time_point next = saturating_add(session_ == 0 ? now : std::max(confirmed_, tried), pause);
+    timer.expires_at(is_unanswered ? std::min(next, saturating_add(now, pause / 4)) : next);
     if (const error_code cancelled = co_await timer.wait()) throw system_error(cancelled, "raft session");
   }
 }

@@ -111,6 +111,7 @@ class fixed_engine : public basic_engine<Env>, keepalive_log {
   [[nodiscard]] std::uint64_t tenure() const final { return current_role().tenure; }
   [[nodiscard]] index_t committed() const final { return acknowledged() + machine_.table->id_base(); }
   [[nodiscard]] std::uint64_t uncommitted_bytes() const final { return checked().room().claimed_bytes(); }
+  [[nodiscard]] bool may_predate_grace() const final { return false; }
   // A leader with followers keeps its epoch across a restart.
   [[nodiscard]] bool lasts_its_term(index_t record) const final { return shifted(log().acked()).index >= record; }
   [[nodiscard]] position last_position() const final { return shifted(log().last()); }

@@ -26,6 +26,8 @@ class keepalive_log {
   [[nodiscard]] virtual std::uint64_t uncommitted_bytes() const = 0;
   /// Whether a restart of this leader would keep the record, or else begin another term.
   [[nodiscard]] virtual bool lasts_its_term(index_t /*record*/) const { return true; }
+  /// Whether a member may run a release that does not know grace.
+  [[nodiscard]] virtual bool may_predate_grace() const { return true; }
   /// Appends the record now, or never.
   virtual bool append(bytes_view record) = 0;
   [[nodiscard]] virtual position last_position() const = 0;
@@ -81,7 +83,7 @@ template <environment Env>
 void member_keepalives<Env>::guard_sessions_from(bytes_view record) {
   if (record.size() < long_bytes || machine_.table->group() == 0) return;
   for (const announcement& each : engine_.announcements()) {
-    if (!each.has("grace") && !machine_.table->knows_grace()) return;
+    if (log_.may_predate_grace() && !each.has("grace") && !machine_.table->knows_grace()) return;
   }
   const std::uint64_t passed_ns =
       engine_.log_time_ns(env_.now()) + 3 * (log_.uncommitted_bytes() + record.size()) * longest_ns_per_byte;
