@@ -35,6 +35,7 @@ class users {
   std::vector<sim::node*> machines;
   bool may_lose = false;  ///< the manual excuses lost writes under these options
   bool restores_lose = false;
+  bool grows_state = false;
   tally::added newest;
 
  private:
@@ -80,6 +81,8 @@ class users {
   }
   awaitable<void> write(sim::env& env) {
     any_client client(env, group_.cluster());
+    const tally::grow bulk;
+    if (grows_state) co_await client.apply(bulk);
     task_group calls(env.get_executor());
     for (int i = 0; i < 3; ++i) calls.spawn(count(env, client));  // at the same moments, so that they form batches
     calls.spawn(read(env, client));
@@ -138,10 +141,13 @@ class life {
     }
     if constexpr (!std::same_as<options, raft::node_options>) {
       if (random_.chance(0.5)) own.snapshots = compaction_options();
+      users_.grows_state = random_.chance(0.2);
+      if (users_.grows_state) own.snapshots.snapshot_after_records = 50;
     }
     for (int twice = 0; twice < 2; ++twice) steps_.add_step("two leaders", [this] { split(); });
     steps_.add_step("upgrades", [this] { upgrade(); });
     steps_.add_step("quiet", [this] { users_.require_progress(); });
+    if (random_.chance(0.3)) steps_.add_step("long record", [this] { send_long_record(); });
   }
 
  private:
@@ -175,6 +181,53 @@ class life {
     if (has_promotions && users_.may_lose && restarts) steps_.transfer(next, /*forces=*/true);  // a conflict
   }
 
+  awaitable<void> hold_session(sim::env& env) {
+    replicated::client_options brief;
+    brief.session.expiry_ns = 8'000'000'000;
+    any_client client(env, group().cluster(), brief);
+    tally::add one;
+    if (!is_long_record_over_) {
+      (void)co_await client.apply(one);
+      task_group watching(env.get_executor());
+      watching.spawn(note_loss(client));
+      one.ballast.assign(3 << 19, 'b');
+      first_failure failure;
+      co_await failure.of(send(client, one));
+      watching.cancel();
+      co_await watching.join();
+      has_lost_session_ = has_lost_session_ || failure.has_failed();
+    }
+    for (is_long_record_over_ = true;;) co_await sleep_for(env, 24h);
+  }
+  static awaitable<void> send(any_client& client, const tally::add& wanted) { (void)co_await client.apply(wanted); }
+  awaitable<void> note_loss(any_client& client) {
+    co_await client.session_lost();
+    has_lost_session_ = true;
+  }
+  void limit_members_to(std::uint64_t bytes_per_second) {
+    for (const auto& from : group().cluster().members) {
+      for (const auto& to : group().cluster().members) {
+        run_.in().net().limit_bandwidth(group().member(from.first), group().member(to.first), bytes_per_second);
+      }
+    }
+  }
+  // It takes longer than its session's expiry, and its leader may die before it has arrived.
+  void send_long_record() {
+    limit_members_to(125'000);
+    const sim::node& holder = run_.add("holder", [this](sim::env& env) { return hold_session(env); });
+    // The leader must get it before it dies: Raft's first promise of grace needs all members.
+    run_.in().net().limit_bandwidth(holder, group().member(steps_.leader()), 125'000'000);
+    run_.in().net().options.buffer_bytes = 1 << 20;
+    if (!users_.may_lose && random_.chance(0.6)) {
+      run_.in().run_for(std::chrono::milliseconds(4000 + random_.below(8000)));
+      group().member(steps_.leader()).crash();
+      if constexpr (has_promotions) steps_.transfer(steps_.draw_follower());
+    }
+    run_.require(run_.in().run_until([this] { return is_long_record_over_; }, 120s), "a long record is stuck");
+    run_.require(!has_lost_session_, "a session has ended behind a long record");
+    limit_members_to(0);
+  }
+
   template <unsigned Version>
   void upgrade_to() {
     group().template upgrade<tally::service<Engine, Version>>(3s);
@@ -187,6 +240,7 @@ class life {
   }
 
   sim::simulation& run_;
+  bool is_long_record_over_ = false, has_lost_session_ = false;
   sim::random_stream random_ = run_.random("engines");
   sim::service_life<first> steps_{run_, &visit};
   users users_{run_, steps_.group()};

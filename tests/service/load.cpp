@@ -84,6 +84,7 @@ TEST_P(slow_links, a_transfer_of_leadership_waits_for_the_records_on_their_way) 
   // A promotion takes about twelve round trips, which the session of 5 s must outlast.
   const duration far = GetParam() == engine::shipping ? 150ms : 300ms;
   for (const plan& each : {plan{.mbit = 1, .bytes = 1024 * kib, .transfer_after = 1s},
+                           plan{.mbit = 1, .bytes = 1024 * kib, .transfer_after = 1s, .acknowledges_alone = true},
                            plan{.mbit = 1, .round_trip = far, .bytes = 512 * kib, .calls = 8, .transfer_after = 6s}}) {
     const result seen = play(each);
     EXPECT_EQ(seen.has_transferred, GetParam() != engine::sequencer);
@@ -106,7 +107,8 @@ TEST_P(slow_links, clients_that_resend_after_two_seconds_finish_without_copies_i
 }
 
 TEST_P(slow_apply, takes_its_time_and_costs_no_leader_and_no_session) {
-  for (const plan& each : {plan{.cost = 8ms, .calls = 1000, .clients = 4}, plan{.cost = 600ms, .calls = 20}}) {
+  for (const plan& each : {plan{.cost = 8ms, .calls = 1000, .clients = 4}, plan{.cost = 600ms, .calls = 20},
+                           plan{.cost = 250ms, .calls = 40, .acknowledges_alone = true}}) {
     const result seen = expect_calm(each);
     EXPECT_EQ(seen.load.ok, each.calls);
     EXPECT_LT(seen.load.last_end, each.cost * each.calls * 5 / 4);

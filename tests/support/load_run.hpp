@@ -49,11 +49,12 @@ struct plan {
   duration limit = duration::max();
   std::int64_t clients = 1;
   calls_are kind = calls_are::writes;
-  node_id stopped = 0;           ///< so many members are down
-  duration leader_dies_after{};  ///< 0: never
-  duration transfer_after{};     ///< of the leadership; 0: never
-  duration links_stall_for{};    ///< 3 s after the load begins
-  duration members_pause_for{};  ///< as the load begins
+  node_id stopped = 0;              ///< so many members are down
+  duration leader_dies_after{};     ///< 0: never
+  duration transfer_after{};        ///< of the leadership; 0: never
+  duration links_stall_for{};       ///< 3 s after the load begins
+  duration members_pause_for{};     ///< as the load begins
+  bool acknowledges_alone = false;  ///< outside Raft
 };
 
 struct tally {
@@ -108,7 +109,8 @@ class run {
       group_.member(id).pause();
       world.at(begins + plan_.members_pause_for, [this, id] { group_.member(id).resume(); });
     }
-    (void)world.run_until([this] { return seen_.load.ok + seen_.load.failed() == plan_.calls; }, 5min);
+    (void)world.run_until([this] { return seen_.load.ok + seen_.load.failed() == plan_.calls && !awaits_transfer_; },
+                          5min);
     world.run_for(2s);
     result all = seen_;
     seen_.writer = {};
@@ -141,9 +143,13 @@ class run {
   }
   sim::service_group add_group(engine under) {
     if (under == engine::raft) return add_group<raft::service>(raft::node_options());
-    if (under == engine::sequencer) return add_group<sequencer::service>(sequencer::state_options());
+    if (under == engine::sequencer) {
+      sequencer::state_options options;
+      options.quorum_acks = !plan_.acknowledges_alone;
+      return add_group<sequencer::service>(options);
+    }
     shipping::member_options options;
-    options.min_followers = 1;  // otherwise no write waits for a link
+    options.min_followers = plan_.acknowledges_alone ? 0 : 1;
     return add_group<shipping::service>(options);
   }
   sim::network& net() { return simulation_.in().net(); }
@@ -245,11 +251,13 @@ class run {
     (void)co_await by.untyped().transfer(successor, 1min);
     co_await sleep_for(on, 1500ms);
     seen_.has_transferred = leader_ == successor;
+    awaits_transfer_ = false;
     co_await sleep_for(on, 24h);
   }
 
   const plan plan_;
   result seen_;
+  bool awaits_transfer_ = plan_.transfer_after != 0s;
   raft::term_t term_ = 0;
   node_id leader_ = 0;
   raft::session_id plain_session_ = 0;

@@ -10,6 +10,10 @@
     "A new history uses the indexes of lost records again.") \
   X(read_without_peers, "engine-read-without-peers", "engine", \
     "A leader outside Raft reads without asking whether it still leads.") \
+  X(keepalives_wait, "engine-keepalives-wait", "engine", \
+    "Outside Raft a keepalive waits for the records before it.") \
+  X(apply_while_held, "engine-apply-while-held", "engine", \
+    "Outside Raft records are applied while a snapshot reads the state in pieces.") \
   X(keep_log_before_upgrade, "engine-keep-log-before-upgrade", "engine", \
     "Outside Raft a later release replays the records before an upgrade.")
 // clang-format on
