@@ -1,15 +1,12 @@
-// [building material] A part of lockstep/compiled.hpp: Raft.
+// [building material] A part of lockstep/compiled.hpp: Raft, with the service layer.
 #pragma once
 
 #include "lockstep/compiled/detail/lists.hpp"
+#include "lockstep/compiled/service.hpp"
 #include "lockstep/raft.hpp"
 #include "lockstep/raft/detail/member/member_event_impl.hpp"
 #include "lockstep/raft/detail/member/watcher_impl.hpp"
 #include "lockstep/raft/detail/node/pending_impl.hpp"
-#include "lockstep/service/detail/rules_impl.hpp"
-#include "lockstep/service/detail/service_shape_impl.hpp"
-#include "lockstep/service/detail/shape_impl.hpp"
-#include "lockstep/state/detail/divergence_impl.hpp"
 
 namespace lockstep {
 

@@ -20,19 +20,21 @@
   how class basic_source<Env>;           \
   how awaitable<void> detail::serve_parts(Env&, std::vector<detail::served_part<Env>>, address, server_options)
 
+#define LOCKSTEP_DETAIL_SERVICE(how, Env)          \
+  how class replicated::basic_feed_watch<Env>;     \
+  how class replicated::basic_leader_route<Env>;   \
+  how class replicated::basic_watch<Env>;          \
+  how class replicated::basic_group_client<Env>;   \
+  how class replicated::basic_serving_member<Env>; \
+  how class replicated::detail::service_calls<Env>
+
 #define LOCKSTEP_DETAIL_RAFT(how, Env)                             \
   how class node_storage::basic_state_file<Env, raft::hard_state>; \
   how class raft::core<raft::detail::node_log_view<Env>>;          \
   how class raft::basic_node_base<Env>;                            \
   how class raft::basic_snapshot_store<Env>;                       \
   how class raft::basic_client<Env>;                               \
-  how class replicated::basic_feed_watch<Env>;                     \
-  how class replicated::basic_leader_route<Env>;                   \
-  how class raft::basic_member_base<Env>;                          \
-  how class replicated::basic_watch<Env>;                          \
-  how class replicated::basic_group_client<Env>;                   \
-  how class replicated::basic_serving_member<Env>;                 \
-  how class replicated::detail::service_calls<Env>
+  how class raft::basic_member_base<Env>
 
 #define LOCKSTEP_DETAIL_SEQUENCER(how, Env) \
   how class election::basic_elector<Env>;   \

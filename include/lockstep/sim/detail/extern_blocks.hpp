@@ -13,6 +13,7 @@
 namespace lockstep {
 
 LOCKSTEP_DETAIL_BLOCKS(extern template, sim::env);
+LOCKSTEP_DETAIL_SERVICE(extern template, sim::env);
 LOCKSTEP_DETAIL_RAFT(extern template, sim::env);
 LOCKSTEP_DETAIL_SEQUENCER(extern template, sim::env);
 
