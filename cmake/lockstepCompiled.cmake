@@ -23,7 +23,12 @@ lockstep_add_compiled(compiled_blocks compiled/blocks)
 target_link_libraries(lockstep_compiled_blocks PUBLIC lockstep::lockstep)
 target_compile_definitions(lockstep_compiled_blocks PUBLIC LOCKSTEP_SEPARATE_COMPILATION)
 
-lockstep_add_compiled(compiled compiled/raft)
+# Raft's unit contains the service layer: two units would both compile the templates that they share.
+set(lockstep_service_unit raft)
+if(LOCKSTEP_WITHOUT_RAFT)
+  set(lockstep_service_unit service)
+endif()
+lockstep_add_compiled(compiled compiled/${lockstep_service_unit})
 target_link_libraries(lockstep_compiled PUBLIC lockstep_compiled_blocks)
 
 # Without this one, election, membership and the sequencer stay header-only.
@@ -36,7 +41,7 @@ lockstep_add_compiled(compiled_sim_blocks sim/compiled/blocks sim/compiled/simul
 target_link_libraries(lockstep_compiled_sim_blocks PUBLIC lockstep_compiled_blocks)
 target_compile_definitions(lockstep_compiled_sim_blocks PUBLIC LOCKSTEP_SEPARATE_SIMULATOR)
 
-lockstep_add_compiled(compiled_sim_raft sim/compiled/raft)
+lockstep_add_compiled(compiled_sim_raft sim/compiled/${lockstep_service_unit})
 target_link_libraries(lockstep_compiled_sim_raft PUBLIC lockstep_compiled_sim_blocks lockstep_compiled)
 
 lockstep_add_compiled(compiled_sim sim/compiled/sequencer)

@@ -1,6 +1,13 @@
 cmake_minimum_required(VERSION 3.24)
 project(my_service LANGUAGES CXX)
 
+# Only the engine that service.hpp names is compiled. Remove LOCKSTEP_WITHOUT_RAFT if another file needs Raft.
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS service.hpp)
+file(STRINGS service.hpp engines REGEX "^[^/]*(raft|sequencer|shipping)::service<")
+if(engines AND NOT engines MATCHES "raft::service<")
+  set(LOCKSTEP_WITHOUT_RAFT ON)
+endif()
+
 # An installed lockstep is used if there is one. Otherwise it is fetched from here.
 set(LOCKSTEP_URL "" CACHE STRING "The git repository of lockstep")
 set(LOCKSTEP_COMMIT "main" CACHE STRING "Its commit or tag")
@@ -24,10 +31,7 @@ target_link_libraries(service PRIVATE lockstep::program)
 add_executable(simulated simulated.cpp)
 target_link_libraries(simulated PRIVATE lockstep::compiled_sim_raft)
 
-# Only a service under the sequencer waits for that engine to compile.
-set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS service.hpp)
-file(STRINGS service.hpp uses_sequencer REGEX "sequencer::service<")
-if(uses_sequencer)
+if(engines MATCHES "sequencer::service<")
   target_link_libraries(service PRIVATE lockstep::compiled_sequencer)
   target_link_libraries(simulated PRIVATE lockstep::compiled_sim)
 endif()

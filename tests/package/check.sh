@@ -7,7 +7,7 @@
 #   check.sh add_subdirectory WORK  from a source tree, also through FetchContent's OVERRIDE_FIND_PACKAGE
 #   check.sh fetch_content WORK     from a git URL, with the README's lines
 #   check.sh prkdb WORK             PrkDB's example from WORK/moved, with its README's lines
-#   check.sh template WORK          a new project against WORK/moved, on Boost.Asio
+#   check.sh template WORK          a new project against WORK/moved, on Boost.Asio and under shipping
 #   check.sh template_fetched WORK  a new project that fetches lockstep, with the commands of its README
 #   check.sh python WORK            installs the Python client from its path, and from a git URL
 #
@@ -176,7 +176,10 @@ check_template() {
   cmake -B build -DCMAKE_PREFIX_PATH="$work/moved" -DLOCKSTEP_USE_BOOST_ASIO=ON -DBoost_INCLUDE_DIR="$boost" \
     -DCMAKE_CXX_FLAGS="-Wall -Wextra -Werror"
   [ ! -e build/_deps ] || fail "the installed lockstep was not used"
+  sed -i 's/= raft::service</= shipping::service</' service.hpp
   cmake --build build --parallel 1
+  if find build -name raft.cpp.o -o -name sequencer.cpp.o | grep .; then fail "another engine was built"; fi
+  if nm -C build/service build/simulated | grep -c 'raft::core<'; then fail "Raft was linked"; fi
   nm -C build/service | grep -c boost::asio || fail "the project does not use Boost.Asio"
   ctest --test-dir build --output-on-failure
   sed -i s/amount/step/ shape.txt
