@@ -142,6 +142,14 @@ class Program(GroupCase):
         self.members[1].terminate()
         self.assertEqual(self.members[1].wait(60), 0)
 
+    def check_repair_admits_only_members(self, engine: str, log: str) -> None:
+        for node in 2, 3:
+            self.kill(node)
+        segment = max((self.root / log).glob("*.seg"))
+        segment.write_bytes(segment.read_bytes().replace(b"ann", b"###"))
+        self.start(1, engine)
+        until(lambda: "must name node-N" in self.attempt(*self.ctl_command("members", at=self.addresses[0])).stderr)
+
     def test_raft(self) -> None:
         self.check_engine("raft", "data1/log")
         self.output("rm", "-r", "data1/log")
@@ -151,9 +159,11 @@ class Program(GroupCase):
 
     def test_sequencer(self) -> None:
         self.check_engine("sequencer", "data1/order/log", b"mesh", b"data", b"sequencer", b"checks", b"service")
+        self.check_repair_admits_only_members("sequencer", "data1/order/log")
 
     def test_shipping(self) -> None:
         self.check_engine("shipping", "data1/log", b"follow", b"copies", b"shipping", b"checks", b"service")
+        self.check_repair_admits_only_members("shipping", "data1/log")
 
 
 if __name__ == "__main__":

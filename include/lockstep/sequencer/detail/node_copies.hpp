@@ -47,6 +47,7 @@ mend_options<Env> mending_of(Env& env, const node_options& options) {
   made.patience = repair_patience(options);
   made.serves_at = address::parse(options.members.at(options.core.id));
   made.hello = catch_up_hello(options);
+  made.hello.expects_node_certificate = true;  // no operator_rule guards this port
   made.on_damage = options.on_damage;
   return made;
 }

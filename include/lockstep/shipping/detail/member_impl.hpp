@@ -85,6 +85,7 @@ awaitable<void> basic_member<Env>::open_files() {
   mend_options<Env> mending(options_.directory);
   mending.hello = hello_to_leader();
   mending.hello.purpose = detail::copies_purpose;
+  mending.hello.expects_node_certificate = true;  // no operator_rule guards this port
   mending.serves_at = options_.members.at(options_.id);
   for (const auto& [id, where] : options_.members) {
     if (id == options_.id) continue;
