@@ -187,6 +187,23 @@ TEST_F(file_cursor_test, damage_is_not_taken_for_the_end) {
   EXPECT_EQ(test::error_of([&] { (void)read(reader); }), errc::corrupt);
 }
 
+TEST_F(file_cursor_test, continues_after_the_repair_of_damage_around_its_place) {
+  open();
+  write(10);
+  file_cursor reader(env, where, 1);
+  ASSERT_EQ(reader.try_next(200).last(), 4U);
+  error_code ec;
+  auto segment = env.open(log_files::join(where, log_files::segment_name(1)), open_mode::read_write, ec);
+  constexpr std::size_t at = log_format::segment_header_bytes + 100;
+  const auto overwrite = [&](bytes_view bytes) { segment.pwrite(at, {&bytes, 1}, ec); };
+  std::vector<std::byte> intact(200);
+  ASSERT_EQ(segment.pread(at, intact, ec), intact.size());
+  overwrite(std::vector<std::byte>(intact.size()));
+  EXPECT_EQ(test::error_of([&] { (void)read(reader); }), errc::corrupt);
+  overwrite(intact);
+  EXPECT_EQ(read(reader), expected(5, 10));
+}
+
 TEST_F(file_cursor_test, the_error_names_a_missing_log) {
   file_cursor reader(env, where, 1);
   EXPECT_EQ(test::error_of([&] { (void)read(reader); }), std::errc::no_such_file_or_directory);

@@ -155,9 +155,11 @@ void basic_file_cursor<Env>::locate() {
   }
   if (!open_segment(std::prev(after)->named_index)) return;  // just removed; the caller retries
   skip_to(next_);
-  const bool is_there = before_.index + 1 == next_;
-  if (has_returned_ && is_there && before_ != known)
-    fail(errc::diverged, "record " + std::to_string(known.index) + " was replaced");
+  if (!has_returned_ || before_ == known) return;
+  if (before_.index == known.index) fail(errc::diverged, "record " + std::to_string(known.index) + " was replaced");
+  // An earlier record is damaged. After its repair, the next search must compare the same position.
+  segment_ = file();
+  before_ = known;
 }
 
 /// @return false if the file is gone or has no valid header yet.
