@@ -11,6 +11,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <exception>
 #include <memory>
 #include <optional>
 #include <string>
@@ -65,7 +66,7 @@ class follower_session {
 
   /// Follows the source until an error occurs, and throws it.
   awaitable<void> run() {
-    tasks_.spawn(receive());
+    tasks_.spawn(receive_or_repair());
     tasks_.spawn(acknowledge());
     if (pulls()) tasks_.spawn(fetch());
     if (channel_.options().idle_timeout == duration(0)) tasks_.spawn(watch_silence());
@@ -94,10 +95,33 @@ class follower_session {
 
   void enter(phase next) noexcept {
     phase_ = next;
+    reading_ = 0;
     held_ = held_group();
     fetch_ = fetch_state::due;
     progress_->connected = is_accepted();
     progress_->caught_up = false;
+  }
+
+  // Damage in this log can stop the repair of a divergence. The source then never accepts a subscription, so the
+  // scrubber needs this connection before it ends.
+  awaitable<void> receive_or_repair() {
+    try {
+      co_await receive();
+    } catch (const system_error& error) {
+      if (!options_.scrubber || reading_ == 0 || !needs_other_copy(error)) throw;
+      offer_copy(copy_, env_, channel_, options_.scrubber);
+      tasks_.spawn(repair_and_throw(std::current_exception()));
+    }
+    is_listening_ = true;
+    for (;;) {
+      const frame_view frame = co_await channel_.receive();
+      if (frame.kind == static_cast<std::uint8_t>(catchup::message::copy)) pass_copy(copy_, frame.payload);
+    }
+  }
+
+  awaitable<void> repair_and_throw(std::exception_ptr damage) {
+    (void)co_await options_.scrubber->repair(reading_);
+    std::rethrow_exception(damage);
   }
 
   awaitable<void> receive() {
@@ -360,6 +384,7 @@ class follower_session {
   awaitable<void> on_probe(bytes_view payload) {
     const auto message = decode_catchup<catchup::probe_message>(payload, "probe", is_subscribing());
     if (compacted_since_subscribing(message.index)) return subscribe();
+    reading_ = message.index;
     const std::optional<position> own = log_.position_at(message.index);
     if (!own) throw system_error(errc::malformed, "probe for an index that this log does not hold");
     return send_catchup(channel_, catchup::message::probe_reply, catchup::position_message{*own});
@@ -373,7 +398,9 @@ class follower_session {
       co_await give_up_records(log_.base(), common);
       co_await uncancellable(log_.reset(common));
     } else if (!compacted_since_subscribing(common.index)) {
+      reading_ = common.index;
       const position kept = last_common_boundary(common);
+      reading_ = kept.index;
       if (frame.id == catchup::is_behind_id && common.index != 0) co_await keep_records_after(common);
       co_await give_up_records(kept, kept);
       co_await uncancellable(log_.truncate_suffix(kept.index));
@@ -488,6 +515,7 @@ class follower_session {
   index_t subscribed_base_ = 0;           // the base in the latest subscription
   std::uint64_t subscribed_rewinds_ = 0;  // the log's rewinds() at that time
   index_t acknowledged_ = 0;              // the index in the latest acknowledgement or subscription
+  index_t reading_ = 0;                   // the own record that the repair of a divergence last needed
   wait_list records_staged_;
   held_group held_;
 
