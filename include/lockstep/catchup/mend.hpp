@@ -217,7 +217,11 @@ class log_mender {
     while (at.before.index < last) {
       co_await asio::post(env_.get_executor(), use_awaitable);
       if (!files_.read(at, last, reread_bytes).empty()) continue;
-      if (last == no_end && files_.ends_at(at)) co_return;
+      if (last == no_end && files_.ends_at(at)) {
+        // In a recycled file, a last record with a damaged header looks like the file's earlier contents.
+        last = files_.watermark().index;
+        if (!segment.has(log_format::recycled) || at.before.index >= last) co_return;
+      }
       const record_patch found = co_await fetch_patch(copies, files_, at, last);
       if (found.records.empty()) {
         lacks_records_ = true;
