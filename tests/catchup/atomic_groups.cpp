@@ -1,56 +1,31 @@
 // Atomic groups in the simulator: in a mirror, and in examples/blocks/ledger.hpp.
-#include "lockstep/catchup/mirror.hpp"
-#include "lockstep/catchup/source.hpp"
-#include "lockstep/rpc/serve.hpp"
-
 #include "../../examples/blocks/ledger.hpp"
-#include "sim_trio.hpp"
+#include "mirrored_log.hpp"
 
 #include <sstream>
+#include <variant>
 
 namespace lockstep::mirrored_group_tests {
 namespace {
 
 using namespace std::chrono_literals;
 using testing::HasSubstr;
-using log_type = basic_append_log<sim::env>;
-
-struct logs {
-  std::weak_ptr<log_type> original, copy;
-  catchup::mirror_options options;
-  source_options serving;
-  log_options of_original, of_copy;
-  std::size_t payload_bytes = 600;
-};
 
 // A group has five records, and a frame at most three.
-struct mirrored_groups : test::sim_trio<logs> {
-  mirrored_groups() {
+struct mirrored_groups : test::mirrored_log {
+  std::size_t payload_bytes = 600;
+
+  mirrored_groups() : mirrored_log(32 << 10) {
     serving.max_batch_bytes = 2000;
-    of_original.segment_bytes = of_original.reserve_bytes = 32 << 10;
-    of_original.prewrite_bytes = 0;
-    of_copy = of_original;
     of_copy.segment_bytes = 12 << 10;
     of_copy.max_unsynced_bytes = 4 << 10;
-    options.on_event = note_events();
   }
-  // Each start appends four groups, which differ only in their last records.
-  awaitable<void> write(sim::env& env) {
-    auto opened = co_await log_type::open(env, "/log", of_original);
-    const std::shared_ptr<log_type> log = std::move(opened.log);
+  // The groups differ only in their last records.
+  void append_at_start(sim::env& env, log_type& log) override {
     const std::string text(payload_bytes, '.');
     const bytes_view same = as_bytes(text);
     for (int i = 0; i != 4; ++i)
-      log->append_all(1, {same, same, same, same, as_bytes(text + std::to_string(env.random()))});
-    original = log;
-    basic_source<sim::env> source(env, *log, serving);
-    co_await serve(env, members.at(1), served_as("log", source));
-  }
-  awaitable<void> follow(sim::env& env) {
-    auto opened = co_await log_type::open(env, "/log", of_copy);
-    const std::shared_ptr<log_type> log = std::move(opened.log);
-    copy = log;
-    co_await catchup::mirror(env, *log, members.at(1), options);
+      log.append_all(1, {same, same, same, same, as_bytes(text + std::to_string(env.random()))});
   }
   void start() {
     machine(1).start([this](sim::env& env) { return write(env); });
@@ -126,7 +101,7 @@ TEST_F(mirrored_groups, end_the_mirror_if_they_exceed_its_limit) {
   EXPECT_THAT(machine(2).failure_text(), HasSubstr("the atomic group from record 1"));
 }
 
-using ledger_example = test::sim_trio<logs>;
+using ledger_example = test::sim_trio<std::monostate>;
 
 TEST_F(ledger_example, never_keeps_a_debit_without_its_credit) {
   for (std::uint64_t at = 0;; ++at) {
