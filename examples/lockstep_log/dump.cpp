@@ -40,6 +40,7 @@ class record_printer {
     }
     next_ = found.index + 1;
     ++printed_;
+    unfinished_ = found.ends_group() ? 0 : unfinished_ + 1;
     return printed_ != arguments_.limit && found.index != end_;
   }
 
@@ -55,12 +56,18 @@ class record_printer {
     next_ = upto + 1;
   }
 
+  void warn_of_unfinished_group() const {
+    if (unfinished_ == 0) return;
+    spdlog::warn("the records from index {} on are only a part of an atomic group", next_ - unfinished_);
+  }
+
  private:
   const dump_arguments& arguments_;
   std::optional<service_records> service_;
   index_t next_;
   std::optional<index_t> end_;
   std::uint64_t printed_ = 0;
+  std::uint64_t unfinished_ = 0;  // the records printed since a group last ended
 };
 
 void explain_end(const verified_log& log) {
@@ -125,6 +132,7 @@ exit_code run_dump(const dump_arguments& arguments) {
     try {
       const recovery_report read = reader.for_each(printer.next(), std::ref(printer));
       if (read.verdict == log_verdict::corrupt && known.verdict == log_verdict::corrupt) {
+        printer.warn_of_unfinished_group();
         throw corrupt_log(arguments.directory, known);
       }
       if (read.verdict != log_verdict::corrupt) {
