@@ -12,6 +12,7 @@
 #include "lockstep/mutant/detail/batches.hpp"
 #include "lockstep/mutant/detail/client.hpp"
 #include "lockstep/mutant/detail/engines.hpp"
+#include "lockstep/mutant/detail/groups.hpp"
 #include "lockstep/mutant/detail/healing.hpp"
 #include "lockstep/mutant/detail/history.hpp"
 #include "lockstep/mutant/detail/load.hpp"
@@ -49,7 +50,8 @@ namespace lockstep {
   LOCKSTEP_DETAIL_HISTORY_MUTANTS(X)     \
   LOCKSTEP_DETAIL_TAKEOVER_MUTANTS(X)    \
   LOCKSTEP_DETAIL_LOAD_MUTANTS(X)        \
-  LOCKSTEP_DETAIL_ENGINE_MUTANTS(X)
+  LOCKSTEP_DETAIL_ENGINE_MUTANTS(X)      \
+  LOCKSTEP_DETAIL_GROUP_MUTANTS(X)
 
 #define LOCKSTEP_DETAIL_MUTANT_ID(id, name, block, bug) id,
 /// One value for each entry of the lists in mutant/detail/.

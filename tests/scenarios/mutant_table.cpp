@@ -25,6 +25,7 @@ constexpr unsigned longest_run_s = 60;  // real seconds; a run that takes longer
 std::vector<std::string> likely_scenarios(std::string_view block) {
   std::vector<std::string> order;
   if (block == "log") order = {"log", "log_damage", "log_directory", "repair", "catchup", "cityhall"};
+  if (block == "group") order = {"log_groups"};
   if (block == "frame") order = {"frames", "rpc", "catchup", "cityhall"};
   if (block == "rpc") order = {"rpc", "crowd", "frames", "catchup", "cityhall"};
   if (block == "catchup") order = {"catchup", "repair", "cityhall"};

@@ -13,6 +13,7 @@ using namespace std::chrono_literals;
 sim::scenario appending_log();       // log.cpp
 sim::scenario damaged_log();         // log.cpp
 sim::scenario lost_directory();      // log_directory.cpp
+sim::scenario atomic_groups();       // log_groups.cpp
 sim::scenario framed_messages();     // frames.cpp
 sim::scenario remote_calls();        // rpc.cpp
 sim::scenario crowded_server();      // crowd.cpp
@@ -85,6 +86,7 @@ inline std::vector<sim::scenario> all() {
           raft_service_life(),
           sequencer_service_life(),
           shipping_service_life(),
+          atomic_groups(),
           canary()};
 }
 
