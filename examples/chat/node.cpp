@@ -27,6 +27,7 @@ order_options to_order_options(const node_command& command, const config& with) 
   made.sync = command.sync;
   made.majority_gate = command.majority_gate;
   made.quorum_acks = command.quorum_acks;
+  made.operators = command.operators;
   return made;
 }
 

@@ -5,6 +5,7 @@
 
 #include "kit/http/http_server.hpp"
 #include "kit/members/commands.hpp"
+#include "kit/operators.hpp"
 
 #include <stdexcept>
 
@@ -60,6 +61,7 @@ void add_node_flags(program& to, node_command& command) {
       ->check(CLI::IsMember({"bully", "raft"}))
       ->capture_default_str();
   add_flag(root, "--join", command.join, "Wait to be added to an existing group; for --election raft");
+  add_operators(root, command.operators);
   add_flag(root, "--majority-gate", command.majority_gate, "A node leads only while a majority follows it");
   add_flag(root, "--quorum-acks", command.quorum_acks, "A message is delivered when a majority has it on disk");
   add_port(root, "--http", command.http, probes_help);

@@ -6,6 +6,7 @@
 #include "kit/cli.hpp"
 
 #include <lockstep/env/real.hpp>
+#include <lockstep/service/operator_rule.hpp>
 #include <lockstep/stop_signal.hpp>
 
 #include <chrono>
@@ -22,6 +23,7 @@ struct node_command {
   bool quorum_acks = false;
   sync_policy sync = sync_policy::always;
   std::optional<std::uint16_t> http;
+  replicated::operator_rule operators;
   std::optional<address> health_of;
   duration health_timeout = std::chrono::seconds(3);
 };

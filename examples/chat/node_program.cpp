@@ -30,6 +30,9 @@ exit_code run_node(const node_command& command, program& p) {
   if (command.join && command.election != "raft") {
     throw usage_error("--join is for --election raft: with bully, the members are the seed_nodes");
   }
+  if (!command.operators.names.empty() && command.election != "raft") {
+    throw usage_error("--operators is for --election raft: with bully, no client can operate the group");
+  }
   const config with = load(command, command.join ? own_seed::optional : own_seed::required);
   if (command.election == "raft" && (command.majority_gate || command.quorum_acks)) {
     throw usage_error("--majority-gate and --quorum-acks are for --election bully: raft always has both");

@@ -9,6 +9,7 @@
 #include <lockstep/rpc/mesh.hpp>
 #include <lockstep/rpc/server.hpp>
 #include <lockstep/sequencer/message.hpp>
+#include <lockstep/service/operator_rule.hpp>
 
 #include <map>
 #include <memory>
@@ -34,6 +35,7 @@ struct order_options {
   neighbours* others = nullptr;
   /// Frees the node's port, on which an order with damaged files listens while it opens.
   std::function<void()> free_port = [] {};
+  replicated::operator_rule operators;  ///< for Raft only
 };
 
 /// Is called on the environment's executor and must not call the order. An exception from it stops the order.

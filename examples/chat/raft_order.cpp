@@ -49,12 +49,13 @@ class raft_order final : public order {
   void serve_on(server& by) override {
     member_->serve_on(by);
     raft::operator_options with;
+    with.operators = options_.operators;
     with.not_ready = [this] { return trouble(); };
     with.backs_up_log = true;
     raft::serve_operators(env_, operators_, member_->node(), std::move(with));
     by.on(raft::client_purpose, operators_);
   }
-  void serve_members(rpc_service& on) override { registrar_->serve_on(on); }
+  void serve_members(rpc_service& on) override { registrar_->serve_on(on, options_.operators); }
   [[nodiscard]] const std::map<node_id, address>& members() const override { return members_; }
   [[nodiscard]] bool is_removed() const override { return registrar_->is_removed(); }
   mesh& nodes() override { return member_->mesh(); }

@@ -9,6 +9,7 @@
 #include <lockstep/base/address.hpp>
 #include <lockstep/env/env.hpp>
 #include <lockstep/log/options.hpp>
+#include <lockstep/service/operator_rule.hpp>
 
 #include <optional>
 #include <string>
@@ -23,6 +24,7 @@ struct node_command {
   std::optional<std::uint16_t> port;
   std::optional<std::uint16_t> replication_port;
   std::optional<std::uint16_t> http;
+  replicated::operator_rule operators;
   sync_policy sync = sync_policy::always;
   std::uint64_t snapshot_every = 1'000'000;
   std::uint64_t retain_bytes = std::uint64_t{1} << 30;

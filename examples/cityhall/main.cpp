@@ -4,6 +4,7 @@
 #include "kit/encryption.hpp"
 #include "kit/http/http_server.hpp"
 #include "kit/load/flags.hpp"
+#include "kit/operators.hpp"
 #include "kit/value_argument.hpp"
 
 namespace lockstep::cityhall {
@@ -16,6 +17,7 @@ void add_server_options(CLI::App& to, node_command& options) {
   add_path(to, "--data-dir", options.data_dir, "Directory of log and snapshot; created when missing");
   add_host(to, "--host", options.host, "Address to listen on");
   add_port(to, "--http", options.http, probes_help);
+  add_operators(to, options.operators, "promote a replica");
   add_sync(to, options.sync);
   add_option(to, "--snapshot-every", options.snapshot_every,
              "Records after which a snapshot is written, also earlier when the log grows large; 0: never")

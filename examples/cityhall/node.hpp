@@ -12,6 +12,7 @@ struct node_settings {
   shipping::node_options options;  ///< the directory, the sizes, and a replica's leaders
   node_id id = 1;
   on_divergence rule = on_divergence::repair;
+  replicated::operator_rule operators;
   std::optional<env::acceptor> clients;
   std::optional<env::acceptor> replicas;  ///< a node needs both to lead
 };
@@ -26,7 +27,7 @@ class node {
         store_(on, given_.options.directory),
         replica_(on, given_.id, given_.rule, store_, shipping_, events_),
         shipping_(on, complete_options(), store_, replica_),
-        service_(on, store_, shipping_, events_,
+        service_(on, store_, shipping_, events_, given_.operators,
                  given_.clients && given_.replicas ? "" : "only a replica with --port and --replication-port can lead"),
         tasks_(on.get_executor()) {}
 
@@ -34,6 +35,9 @@ class node {
   awaitable<void> open() {
     mend_options<env> mending(given_.options.directory);
     mending.hello = replica_.plain_hello();
+    // The port for replicas copies the log and hands the lead over.
+    const bool admits_only_nodes = !given_.operators.names.empty();
+    mending.hello.expects_node_certificate = admits_only_nodes;
     for (const address& each : shipping_.expected_leaders()) {
       mending.sources["the leader at " + each.to_string()] = [this, each] {
         return dial_channel(env_, each, replica_.plain_hello(), std::chrono::seconds(5));
@@ -55,6 +59,7 @@ class node {
     };
     if (given_.clients)
       for_clients_.emplace(env_, std::move(*given_.clients), serving).on(client_purpose, service_.methods);
+    serving.channel.expects_node_certificate = admits_only_nodes;
     serving.channel.identify = [this](const peer_info& peer) { return identity_for(peer); };
     serving.channel.admit = [this](const peer_info& peer) {
       const bool is_served = peer.purpose != replication_purpose || shipping_.ships();

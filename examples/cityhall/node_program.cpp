@@ -34,6 +34,7 @@ node_settings settings_of(env& on, const node_command& command) {
   if (!command.leaders.empty()) made.id = command.id;
   if (command.on_divergence != "repair")
     made.rule = command.on_divergence == "stop" ? on_divergence::stop : on_divergence::replace;
+  made.operators = command.operators;
   made.clients = listen(on, command.host, command.port);
   made.replicas = listen(on, command.host, command.replication_port);
   if (made.clients && made.replicas && made.clients->local_address().is_wildcard()) {  // names must differ
@@ -111,6 +112,7 @@ awaitable<void> serve_node(env& on, stop_signal& signal, const node_command& com
     throw usage_error(command.data_dir + " holds another program's data; choose an empty directory");
   }
   co_await sync_names(on, file_paths::parent(data.path));
+  replicated::detail::warn_if_open(on, command.operators);
   node_settings settings = settings_of(on, command);
   std::vector<listening> ports;
   if (settings.clients) ports.push_back({"clients", settings.clients->local_address()});

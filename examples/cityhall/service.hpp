@@ -8,17 +8,20 @@
 #include "cityhall/watch.hpp"
 
 #include <lockstep/service/batch_format.hpp>
+#include <lockstep/service/operator_rule.hpp>
 
 namespace lockstep::cityhall {
 
 class service {
  public:
   /// @param unfit  why this node cannot lead; empty: it can.
-  service(env& on, store& in, shipping_node& node, const node_events& events, std::string unfit)
+  service(env& on, store& in, shipping_node& node, const node_events& events,
+          const replicated::operator_rule& operators, std::string unfit)
       : env_(on),
         store_(in),
         node_(node),
         events_(events),
+        operators_(operators),
         unfit_(std::move(unfit)),
         batch_started_(on.get_executor()),
         batch_done_(on.get_executor()) {
@@ -237,6 +240,8 @@ class service {
   }
 
   awaitable<void> promote(const rpc_request& call, rpc_reply& out) {
+    const std::string objection = operators_.check(*call.peer, "promote this node");
+    if (!objection.empty()) throw rpc_error(refused_promotion, objection);
     if (!unfit_.empty()) throw rpc_error(refused_promotion, unfit_);
     try {
       const std::string loss = co_await node_.promote(decode<bool>(call));
@@ -250,6 +255,7 @@ class service {
   store& store_;
   shipping_node& node_;
   const node_events& events_;
+  const replicated::operator_rule& operators_;
   const std::string unfit_;
   std::shared_ptr<pending_batch> open_batch_ = std::make_shared<pending_batch>();
   wait_list batch_started_;  // open_batch_ has a change

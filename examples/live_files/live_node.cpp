@@ -2,6 +2,7 @@
 #include "kit/encryption.hpp"
 #include "kit/logging.hpp"
 #include "kit/member_flags.hpp"
+#include "kit/operators.hpp"
 #include "kit/ready.hpp"
 #include "kit/run_member.hpp"
 #include "kit/text_input.hpp"
@@ -110,6 +111,7 @@ int main(int argc, char** argv) {
   add_size(root, "--history", with.history_bytes, "Disk space for old versions");
   add_port(root, "--http", command.http, "Serve a live page, /metrics, /status, /healthz and /readyz on this port");
   add_option(root, "--cluster", with.cluster, "Name of the group; others are refused")->capture_default_str();
+  add_operators(root, with.operators);
   add_sync(root, with.sync);
   return p.run(argc, argv);
 }

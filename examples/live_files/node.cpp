@@ -44,7 +44,9 @@ awaitable<std::unique_ptr<node>> node::open(real::env& env, node_options options
   joining.members = options.peers;
   joining.log.sync = options.sync;
   joining.on_damage = examples::warn_of_damage;
-  co_await made->self_.open(joining, options.state + "/seen");
+  raft::member_options with;
+  with.operators = options.operators;
+  co_await made->self_.open(joining, options.state + "/seen", with);
   made->serve_members();
   made->serve_status();
   server_options serving;
@@ -58,7 +60,7 @@ awaitable<std::unique_ptr<node>> node::open(real::env& env, node_options options
 void node::serve_members() {
   registrar_.emplace(env_, self_.member().node(), members::service_name{options_.cluster, raft::client_purpose}, log_);
   registrar_->why_not_promote = std::bind_front(&node::why_not_promote, this);
-  registrar_->serve_on(self_.member().service());
+  registrar_->serve_on(self_.member().service(), options_.operators);
   self_.space().on.is_removed = [this] { return registrar_->is_removed(); };
 }
 

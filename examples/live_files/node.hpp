@@ -21,6 +21,7 @@ struct node_options : replica_options {
   std::string store;                     ///< in the folder's mount; has stage/ and history/
   std::string cluster = default_cluster;
   sync_policy sync = sync_policy::always;
+  replicated::operator_rule operators;
 };
 
 /// Thread safety: none.

@@ -22,12 +22,12 @@ replica::replica(env& in, replica_options options, folder& users, folder& state)
   space_.known.applied = [this] { return space_.on.applied(); };
 }
 
-awaitable<void> replica::open(raft::node_options joining, std::string journal_directory) {
+awaitable<void> replica::open(raft::node_options joining, std::string journal_directory, raft::member_options with) {
   joining.core.id = space_.options.id;
   joining.core.election_timeout = 500ms;  // on fast links; see link_delays.hpp
   joining.core.heartbeat_interval = 50ms;
   joining.log_time_follows_calendar = true;  // the history shows it
-  space_.on.member = co_await raft::basic_member<env, machine>::open(space_.on.in, joining, space_.files);
+  space_.on.member = co_await raft::basic_member<env, machine>::open(space_.on.in, joining, space_.files, with);
   for (const method each : {content_method, sums_method, hold_method, history_method, restore_method, lacks_method,
                             preview_method, listing_method, keep_method}) {
     member().service().on(each, [this, each](const rpc_request& in, rpc_reply& out) {

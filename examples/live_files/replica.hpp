@@ -15,7 +15,8 @@ class replica {
   replica(env& in, replica_options options, folder& users, folder& state);
 
   /// Call it once, before anything else. @throws system_error.
-  awaitable<void> open(raft::node_options joining, std::string journal_directory);
+  awaitable<void> open(raft::node_options joining, std::string journal_directory,
+                       raft::member_options with = raft::member_options());
   /// Runs until close(). Call it once. @throws the error that stopped it.
   awaitable<void> run();
   /// Call it before the server is closed.

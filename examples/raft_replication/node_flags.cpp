@@ -1,5 +1,6 @@
 #include "raft_replication/node_flags.hpp"
 
+#include "kit/operators.hpp"
 #include "kit/readable.hpp"
 
 #include <fmt/format.h>
@@ -43,9 +44,7 @@ void add_node_flags(program& to, node_command& command) {
   add_option(root, "--max-clients", node.max_clients, "Maximum number of client connections; members are not counted")
       ->capture_default_str()
       ->check(CLI::Range(std::size_t{1}, std::size_t{1'000'000}));
-  add_option(root, "--operators", node.operators, "Certificates that may change members, transfer, or take backups")
-      ->delimiter(',')
-      ->type_name("NAME,...");
+  add_operators(root, node.operators);
   add_duration(root, "--timeout", command.timeout, "How long a command of the shell may take");
   add_flag(root, "--no-shell", command.no_shell, "Read no commands; run until a signal comes");
   add_sync(root, node.sync);

@@ -51,10 +51,7 @@ awaitable<std::unique_ptr<replica>> replica::open(real::env& env, replica_option
   const raft::node_options node = node_options_of(with);
   raft::member_options joining;
   joining.clients.drain_timeout = 1s;
-  joining.operators.names = with.operators;
-  joining.operators.on_event = [](const member_event& it) {
-    spdlog::log(it.is_trouble ? spdlog::level::warn : spdlog::level::info, "{}", examples::escape(it.text));
-  };
+  joining.operators = with.operators;
   self.member_ = co_await member_type::open(env, node, self.store_, joining);
   if (examples::have_all_moved(with.peers, self.member_->node().core().members().addresses)) {
     self.log_event("every node of the group has a new address, as --peer says");

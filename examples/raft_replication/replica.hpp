@@ -36,8 +36,8 @@ struct replica_options {
   std::uint64_t snapshot_after_bytes = std::uint64_t{64} << 20;
   std::uint64_t keep_log_bytes = std::uint64_t{64} << 20;
   std::uint64_t segment_bytes = std::uint64_t{64} << 20;
-  std::size_t max_clients = 1024;      ///< client connections; members are not counted
-  std::vector<std::string> operators;  ///< see raft::operator_rule
+  std::size_t max_clients = 1024;  ///< client connections; members are not counted
+  raft::operator_rule operators;
 };
 
 /// An event in the group, as this node saw it.

@@ -3,6 +3,7 @@
 #include "kit/http/http_server.hpp"
 #include "kit/load/bench.hpp"
 #include "kit/load/flags.hpp"
+#include "kit/operators.hpp"
 #include "kit/peers.hpp"
 #include "kit/value_argument.hpp"
 #include "sharded_kv/program.hpp"
@@ -33,6 +34,7 @@ void add_node_command(examples::program& to, command_line& given) {
       ->capture_default_str()
       ->check(CLI::Range(1, 1024));
   examples::add_port(node, "--http", given.http, examples::probes_help);
+  examples::add_operators(node, given.operators);
 }
 
 void add_client_commands(examples::program& to, command_line& given) {

@@ -44,6 +44,7 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const command_line& g
     spdlog::warn("shard {}: {}", shard, damage);
   };
   options.shards = given.shards;
+  options.operating.operators = given.operators;
 
   const address& where = given.machines.at(given.id);
   real::acceptor listening = examples::listen_on(env, where);

@@ -7,6 +7,7 @@
 #include "kit/output.hpp"
 
 #include <lockstep/env/env.hpp>
+#include <lockstep/service/operator_rule.hpp>
 
 #include <map>
 #include <optional>
@@ -24,6 +25,7 @@ struct command_line {
   std::uint32_t shards = 16;
   std::size_t threads = 1;
   std::optional<std::uint16_t> http;
+  replicated::operator_rule operators;
 
   // the client's commands
   duration timeout = std::chrono::seconds(10);

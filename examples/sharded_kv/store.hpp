@@ -20,6 +20,7 @@ struct store_options {
 
   raft::host_options host;  ///< every shard has a member on each of its machines
   std::uint32_t shards = 16;
+  raft::operator_options operating;
   duration request_limit = std::chrono::seconds(2);  ///< after this, a follower refers a read to its leader
 };
 
@@ -79,7 +80,7 @@ class store {
     service_.on(status_method, [this](const rpc_request&, rpc_reply& out) { return list_leaders(out); });
     service_.on(ready_method, [this](const rpc_request&, rpc_reply& out) { return answer_ready(out); });
     host_->serve_on(server_);
-    host_->serve_operators(operators_);
+    host_->serve_operators(operators_, options_.operating);
     server_.on(raft::client_purpose, operators_);
     channel_options to_clients;
     to_clients.cluster = name;

@@ -68,8 +68,8 @@ ORIGINS: dict[tuple[str, str], list[Origin]] = {
     ("kit/members/registrar.cpp", '"{}", why_outside()'): [
         Origin("examples/kit/members/registrar.cpp", r'if \(is_removed\(\)\) return "this')
     ],
-    ("raft_replication/replica.cpp", "it.is_trouble"): [
-        Origin("include/lockstep/service/operator_rule.hpp", r'warn\("|why = who', section="All programs")
+    ("kit/operators.cpp", "it.is_trouble"): [
+        Origin("include/lockstep/service/operator_rule.hpp", r'warn\("|why = who')
     ],
     ("cityhall/node_program.cpp", '"{}", text'): [],
     ("cityhall/node.hpp", "event.text"): SERVER_EVENTS,

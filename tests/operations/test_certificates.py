@@ -9,6 +9,8 @@ from harness import Case, main, shell, until
 from systems import Chat, CityHall, Live, PrkdbCluster, Raft, Sharded, System
 
 NAMES = "node-1", "node-2", "node-3", "ann"
+REFUSED = "is not an operator of this group, and may not "
+UNNAMED = "no operators are named"
 SIGNING = """
 [ca]
 database = issued
@@ -19,6 +21,12 @@ policy = names
 [names]
 commonName = supplied
 """
+
+
+class PromotableCityHall(CityHall):
+    def command(self, node: int) -> list[str]:
+        port = [] if node == self.leader else ["--replication-port", str(self.second_port[node])]
+        return super().command(node) + port
 
 
 class Certificates(Case):
@@ -58,6 +66,55 @@ class Certificates(Case):
             until(lambda: system.succeeds(f"raft_ctl --endpoints {system.address(node)} transfer {node}"))
         self.assertRegex(system.log(2), "'node-3' at .* asks to move the lead to node 2")
 
+    def start_for_bob(self, system: System) -> None:
+        self.follow("issue", name="bob")
+        system.flags += "--operators", "bob"
+        self.start(system).put("city")
+        self.assertNotIn(UNNAMED, system.log(1))
+
+    def check_ctl_obeys_only_bob(self, system: System, *flags: str) -> None:
+        self.start_for_bob(system)
+        for words in "transfer 2", "remove 2", "backup copy":
+            until(lambda: REFUSED in system.ctl(*flags, *words.split()).stderr)
+        self.use("bob")
+        until(lambda: system.obeys(*flags, "backup", "copy"))
+        self.assertRegex("".join(map(system.log, system.founders)), "'bob' at .* asks to take a backup")
+
+    def check_node_2_forwards_only_for_bob(self, system: System, removal: str) -> None:
+        until(lambda: system.obeys("transfer", "1"))
+        self.use("ann")
+        self.assertRegex(system.answer(removal), f"'ann' at .* {REFUSED}remove node 3")
+        self.use("bob")
+        self.output(*removal.split())
+        self.assertRegex(system.log(2), "(?s)'ann' at .* may not remove node 3.*'bob' at .* asks to remove node 3")
+
+    def test_the_operators_of_the_chat(self) -> None:
+        system = Chat(self, "--election", "raft")
+        self.check_ctl_obeys_only_bob(system)
+        self.check_node_2_forwards_only_for_bob(system, f"chat_node members remove 3 --config {system.config(2)}")
+        self.assertIn("is for --election raft", system.answer("chat_node --operators bob"))
+
+    def test_the_operators_of_live_files(self) -> None:
+        system = Live(self)
+        self.check_ctl_obeys_only_bob(system)
+        self.check_node_2_forwards_only_for_bob(system, f"live_ctl --endpoints {system.address(2)} remove 3")
+
+    def test_the_operators_of_a_host(self) -> None:
+        self.check_ctl_obeys_only_bob(Sharded(self), "--group", "1")
+
+    def test_the_operators_of_cityhall(self) -> None:
+        system = PromotableCityHall(self)
+        self.start_for_bob(system)
+        system.expect("city")
+        promotion = f"cityhall client --addr {system.address(2)} promote"
+        self.assertIn(REFUSED, system.answer(promotion))
+        system.answer(f"cityhall client --addr {system.http(1)} status")  # the replication port
+        until(lambda: "names 'ann', and a node's must name node-N" in system.log(1))
+        self.use("bob")
+        self.output(*promotion.split())
+        self.assertRegex(system.log(2), "'bob' at .* asks to promote this node")
+        self.assertFalse(system.try_put("deposed", "x"))
+
     def test_the_authority_is_replaced_without_a_restart(self) -> None:
         cityhall, raft, prkdb = CityHall(self), Raft(self), PrkdbCluster(self)
         chat = Chat(self, "--election", "raft")
@@ -70,6 +127,8 @@ class Certificates(Case):
             until(lambda: live.succeeds(f"live_ctl --endpoints {live.nodes()} verify"))
 
         serve("old")
+        for system in *systems, live:
+            self.assertEqual(system.log(1).count(UNNAMED), 0 if system is prkdb else 1, system.name)
         for suffix in "pem", "key":
             shutil.copy(self.root / f"ann.{suffix}", self.root / f"former.{suffix}")
         self.follow("authority-add")

@@ -5,7 +5,8 @@
 
 namespace lockstep::members {
 
-awaitable<answer> ask(real::env& env, const service_name& service, const std::string& where, const request& asked) {
+awaitable<answer> ask(real::env& env, const service_name& service, const std::string& where, const request& asked,
+                      const channel_options* member) {
   answer failed;
   failed.is = verdict::unreachable;
   const std::optional<address> parsed = address::parse(where);
@@ -15,6 +16,10 @@ awaitable<answer> ask(real::env& env, const service_name& service, const std::st
   }
   constexpr duration margin = std::chrono::seconds(1);
   rpc_client_options options({*parsed}, service.purpose, service.cluster);
+  if (member) {
+    options.channel.node = member->node;
+    options.channel.features = member->features;
+  }
   options.waits_for_server = false;
   options.rpc.silence_limit = asked.limit + 2 * margin;
   rpc_client client(env, options);

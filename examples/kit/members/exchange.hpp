@@ -4,6 +4,7 @@
 #include <lockstep/base/address.hpp>
 #include <lockstep/base/ids.hpp>
 #include <lockstep/env/real.hpp>
+#include <lockstep/frame/channel_options.hpp>
 
 #include <string>
 #include <vector>
@@ -72,6 +73,8 @@ struct answer {
 
 /// Sends one request over a connection of its own. Takes at most `asked.limit`, and two seconds more to connect and to
 /// receive the answer. Cancellation: throws operation_aborted.
-awaitable<answer> ask(real::env& env, const service_name& service, const std::string& where, const request& asked);
+/// @param member  the hello() of a node that forwards the request under its own id; null: it connects as a client.
+awaitable<answer> ask(real::env& env, const service_name& service, const std::string& where, const request& asked,
+                      const channel_options* member = nullptr);
 
 }  // namespace lockstep::members

@@ -12,17 +12,32 @@ namespace lockstep::members {
 
 using namespace std::chrono_literals;
 
+namespace {
+
+raft::change change_of(const request& asked) {
+  raft::change one;
+  one.type = asked.what == verb::add       ? raft::change_type::add_learner
+             : asked.what == verb::promote ? raft::change_type::add_voter
+                                           : raft::change_type::remove;
+  one.node = asked.node;
+  if (asked.what == verb::add) one.address = asked.address;
+  return one;
+}
+
+}  // namespace
+
 registrar::registrar(real::env& env, any_node& node, service_name name, std::shared_ptr<spdlog::logger> log)
     : env_(env), node_(node), name_(std::move(name)), log_(std::move(log)) {}
 
 // --- requests
 
-void registrar::serve_on(rpc_service& service) {
+void registrar::serve_on(rpc_service& service, replicated::operator_rule operators) {
+  operators_ = std::move(operators);
   service.on(members_method, [this](const rpc_request& in, rpc_reply& out) -> awaitable<void> {
     std::optional<request> asked = read_value<request>(in.arguments);
     if (!asked || asked->what > verb::note_removal) throw rpc_error(1, "malformed request");
     asked->limit = std::clamp<duration>(asked->limit, 1ms, 24h);
-    const answer done = co_await carry_out(*asked);
+    const answer done = co_await carry_out(*asked, *in.peer);
     write_value(out.body(), done);
   });
 }
@@ -45,7 +60,11 @@ answer registrar::answer_with(verdict is, std::string text) const {
   return made;
 }
 
-awaitable<answer> registrar::carry_out(request asked) {
+awaitable<answer> registrar::carry_out(request asked, const peer_info& caller) {
+  if (asked.what != verb::list) {
+    std::string objection = operators_.check(caller, replicated::detail::operation_of(change_of(asked)));
+    if (!objection.empty()) co_return answer_with(verdict::refused, std::move(objection));
+  }
   if (asked.what == verb::note_removal) {
     if (asked.node == id()) removed_at_ = std::max(removed_at_, asked.index);
     report_changes();
@@ -63,7 +82,10 @@ awaitable<answer> registrar::forward(request asked) {
   if (asked.is_direct || known == config().addresses.end()) co_return answer_with(verdict::no_leader, "no leader");
   asked.is_direct = true;
   const std::string where = known->second;
-  answer told = co_await ask(env_, name_, where, asked);
+  // The leader trusts a member to have checked the client, which a node without names has not done.
+  const channel_options own = node_.hello();
+  const channel_options* const as_member = operators_.names.empty() ? nullptr : &own;
+  answer told = co_await ask(env_, name_, where, asked, as_member);
   if (told.is == verdict::unsupported) {
     co_return answer_with(verdict::no_leader, fmt::format("node {} leads, and is of an older version", leader));
   }
@@ -76,12 +98,7 @@ awaitable<answer> registrar::forward(request asked) {
 
 awaitable<answer> registrar::change(request asked) {
   const time_point deadline = env_.now() + asked.limit;
-  raft::change one;
-  one.type = asked.what == verb::add       ? raft::change_type::add_learner
-             : asked.what == verb::promote ? raft::change_type::add_voter
-                                           : raft::change_type::remove;
-  one.node = asked.node;
-  if (asked.what == verb::add) one.address = asked.address;
+  const raft::change one = change_of(asked);
   if (asked.what == verb::add && (asked.node == 0 || !address::parse(asked.address))) {
     co_return answer_with(verdict::refused, "expected an id of 1 or greater, and HOST:PORT");
   }

@@ -5,6 +5,7 @@
 
 #include <lockstep/raft/node.hpp>
 #include <lockstep/rpc/service.hpp>
+#include <lockstep/service/operator_rule.hpp>
 
 #include <spdlog/logger.h>
 
@@ -30,7 +31,7 @@ class registrar {
   std::function<awaitable<std::string>(node_id learner, time_point deadline)> why_not_promote;
 
   /// Call it before the server runs. Close the server before destroying this.
-  void serve_on(rpc_service& service);
+  void serve_on(rpc_service& service, replicated::operator_rule operators);
   /// Runs until the node is closed, or this is cancelled. Call it once.
   awaitable<void> run();
 
@@ -39,7 +40,7 @@ class registrar {
   [[nodiscard]] std::string why_outside() const;
 
  private:
-  awaitable<answer> carry_out(request asked);
+  awaitable<answer> carry_out(request asked, const peer_info& caller);
   awaitable<answer> forward(request asked);
   awaitable<answer> change(request asked);
   awaitable<std::string> examine(const raft::change& wanted);
@@ -54,6 +55,7 @@ class registrar {
   any_node& node_;
   const service_name name_;
   const std::shared_ptr<spdlog::logger> log_;
+  replicated::operator_rule operators_;
   index_t removed_at_ = 0;  // a leader has reported that this configuration excludes this node; 0: none
   std::optional<raft::configuration> reported_;
   bool was_removed_ = false;
