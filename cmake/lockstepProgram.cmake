@@ -2,8 +2,11 @@
 # user's project, as lockstep::compiled is. Each function appends the packages that it lacks to `lockstep_missing`, and
 # adds its target only if that list is empty. `root` is the folder components/.
 
-function(lockstep_add_http root)
-  if(TARGET lockstep_http)
+# Sets `includes` and `libraries`.
+function(lockstep_find_restinio)
+  if(TARGET lockstep::program_dependencies AND TARGET restinio::restinio)  # from Conan
+    set(includes "" PARENT_SCOPE)
+    set(libraries restinio::restinio PARENT_SCOPE)
     return()
   endif()
   # Debian has no CMake packages for these.
@@ -25,6 +28,16 @@ function(lockstep_add_http root)
       list(APPEND lockstep_missing ${package})
     endif()
   endforeach()
+  set(lockstep_missing "${lockstep_missing}" PARENT_SCOPE)
+  set(includes "${restinio_INCLUDE_DIR}" "${http_parser_INCLUDE_DIR}" ${expected_lite_INCLUDE_DIR} PARENT_SCOPE)
+  set(libraries "${http_parser_LIBRARY}" $<IF:$<BOOL:${LOCKSTEP_STATIC}>,fmt::fmt-header-only,fmt::fmt> PARENT_SCOPE)
+endfunction()
+
+function(lockstep_add_http root)
+  if(TARGET lockstep_http)
+    return()
+  endif()
+  lockstep_find_restinio()
   if(lockstep_missing)
     list(REMOVE_DUPLICATES lockstep_missing)
     set(lockstep_missing "${lockstep_missing}" PARENT_SCOPE)
@@ -33,11 +46,8 @@ function(lockstep_add_http root)
 
   add_library(lockstep_http STATIC EXCLUDE_FROM_ALL "${root}/lockstep/http/listener.cpp")
   target_include_directories(lockstep_http PUBLIC "${root}")
-  target_include_directories(lockstep_http SYSTEM PRIVATE "${restinio_INCLUDE_DIR}" "${http_parser_INCLUDE_DIR}"
-                                                          ${expected_lite_INCLUDE_DIR})
-  target_compile_definitions(lockstep_http PRIVATE $<$<BOOL:${LOCKSTEP_USE_BOOST_ASIO}>:RESTINIO_USE_BOOST_ASIO>)
-  target_link_libraries(lockstep_http PUBLIC lockstep::compiled_blocks
-                        PRIVATE "${http_parser_LIBRARY}" $<IF:$<BOOL:${LOCKSTEP_STATIC}>,fmt::fmt-header-only,fmt::fmt>)
+  target_include_directories(lockstep_http SYSTEM PRIVATE ${includes})
+  target_link_libraries(lockstep_http PUBLIC lockstep::compiled_blocks PRIVATE ${libraries})
 endfunction()
 
 function(lockstep_add_program root)

@@ -30,7 +30,7 @@ CONF
     >>"$CONAN_HOME/profiles/default"
   # The stand-ins claim the versions that ConanCenter's recipe pins.
   local reference
-  for reference in $(sed -n 's/^ *_\(asio\|boost\|xxhash\) = "\(.*\)"$/\2/p' conan/release_recipe.py) openssl/3.0.0; do
+  for reference in $(sed -n 's/^ *_[a-z0-9]* = "\(.*\)"$/\1/p' conan/release_recipe.py) openssl/3.0.0; do
     conan export conan/stand_in --name "${reference%/*}" --version "${reference#*/}"
   done
 }
@@ -59,6 +59,7 @@ check_checkout_recipe() {
 
   build_consumer "$build" -DCMAKE_TOOLCHAIN_FILE="$build/conan_toolchain.cmake"
   check_pkg_config "$build" lockstep "$build"
+  expect_refusal 'lockstep/*:with_program=True' configure_template -DCMAKE_TOOLCHAIN_FILE="$build/conan_toolchain.cmake"
 
   step "with Boost.Asio"
   use_boost_headers
@@ -69,11 +70,19 @@ check_checkout_recipe() {
   step "with the system's Asio and xxHash"
   printf 'include(default)\n[platform_requires]\nasio/1.22.1\nxxhash/0.8.1\n' >"$CONAN_HOME/profiles/platform"
   install_package "$scratch/platform" --profile platform
-  conan remove --confirm lockstep
+}
+
+check_program() {
+  step "the template, with the option with_program"
+  install_package "$scratch/program" -o 'lockstep/*:with_program=True' --build=missing
+  configure_template -DCMAKE_TOOLCHAIN_FILE="$scratch/program/conan_toolchain.cmake"
+  expect_in_template STAND_IN_{cli11,openssl,restinio}
+  build_template sequencer
 }
 
 check_generated_recipe() {
   step "the generated recipe, with TLS"
+  conan remove --confirm lockstep
   local build=$scratch/tls recipe=$scratch/index/recipes/lockstep/all
   python3 -B "$source/scripts/registries/generate.py" --owner Example-Owner --archive "$archive" --conan "$scratch/index"
   conan create "$recipe" --version "$version" --build=missing -s compiler.cppstd=20 -o 'lockstep/*:with_tls=True'
@@ -84,5 +93,6 @@ check_generated_recipe() {
 
 get_conan
 check_checkout_recipe
+check_program
 check_generated_recipe
 step "both recipes create packages that work"

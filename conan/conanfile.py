@@ -21,6 +21,8 @@ class LockstepCheckoutConan(release_recipe.LockstepConan):
     _asio = "asio/[>=1.22.1 <2]"
     _boost = "boost/[>=1.81 <2]"
     _xxhash = "xxhash/[>=0.8.0 <1]"
+    _cli11 = "cli11/[>=2.1 <3]"
+    _restinio = "restinio/[>=0.6.16 <0.8]"
 
     def set_version(self) -> None:
         rules = load(self, os.path.join(self.recipe_folder, os.pardir, "CMakeLists.txt"))
@@ -31,7 +33,7 @@ class LockstepCheckoutConan(release_recipe.LockstepConan):
 
     def export_sources(self) -> None:
         root = os.path.join(self.recipe_folder, os.pardir)
-        for pattern in ("LICENSE", "include/*.hpp", "cmake/lockstepCompiled.cmake", "tests/mutants/*"):
+        for pattern in ("LICENSE", "include/*.hpp", "cmake/lockstep*.cmake", "components/*", "tests/mutants/*"):
             copy(self, pattern, root, self.export_sources_folder)
 
     def layout(self) -> None:

@@ -19,13 +19,15 @@ class LockstepConan(ConanFile):
     topics = ("networking", "replication", "consensus", "log", "coroutines", "asio", "header-only")
     package_type = "header-library"
     settings: Any = ("os", "arch", "compiler", "build_type")
-    options: Any = {"with_tls": [True, False], "with_boost_asio": [True, False]}
-    default_options = {"with_tls": False, "with_boost_asio": False}
+    options: Any = {"with_tls": [True, False], "with_boost_asio": [True, False], "with_program": [True, False]}
+    default_options = {"with_tls": False, "with_boost_asio": False, "with_program": False}
     no_copy_source = True
 
     _asio = "asio/1.38.2"
     _boost = "boost/1.88.0"
     _xxhash = "xxhash/0.8.3"
+    _cli11 = "cli11/2.6.2"
+    _restinio = "restinio/0.7.9"
 
     def layout(self) -> None:
         basic_layout(self, src_folder="src")
@@ -33,8 +35,13 @@ class LockstepConan(ConanFile):
     def requirements(self) -> None:
         self.requires(self._boost if self.options.with_boost_asio else self._asio, transitive_headers=True)
         self.requires(self._xxhash, transitive_headers=True)
-        if self.options.with_tls:
+        if self.options.with_tls or self.options.with_program:
             self.requires("openssl/[>=1.1 <4]", transitive_headers=True, transitive_libs=True)
+        if self.options.with_program:
+            self.requires(self._cli11, transitive_headers=True, transitive_libs=True)
+            asio = "boost" if self.options.with_boost_asio else "standalone"
+            # RESTinio brings fmt and llhttp.
+            self.requires(self._restinio, transitive_headers=True, transitive_libs=True, options={"asio": asio})
 
     def build_requirements(self) -> None:
         self.tool_requires("cmake/[>=3.24]")
@@ -56,7 +63,10 @@ class LockstepConan(ConanFile):
         include = os.path.join(package, "include")
         copy(self, "LICENSE", source, os.path.join(package, "licenses"))
         copy(self, "*.hpp", os.path.join(source, "include"), include)
-        copy(self, "lockstepCompiled.cmake", os.path.join(source, "cmake"), os.path.join(package, "lib", "cmake"))
+        modules = os.path.join(package, "lib", "cmake")
+        for module in ("lockstepCompiled.cmake", "lockstepConan.cmake", "lockstepProgram.cmake"):
+            copy(self, module, os.path.join(source, "cmake"), modules)
+        copy(self, "components/*", source, modules)
         # Adds the headers that LOCKSTEP_MUTANTS selects, as `cmake --install` does.
         script = os.path.join(source, "tests", "mutants", "install.cmake")
         self.run(f'cmake "-DOUTPUT={self.build_folder}/mutants" "-DINSTALLED={include}" -P "{script}"')
@@ -64,9 +74,10 @@ class LockstepConan(ConanFile):
     def package_info(self) -> None:
         self.cpp_info.set_property("cmake_file_name", "lockstep")
         self.cpp_info.set_property("cmake_config_version_compat", "SameMajorVersion")
-        # Defines lockstep::compiled, which is built in the consumer's project.
-        self.cpp_info.set_property("cmake_build_modules", [os.path.join("lib", "cmake", "lockstepCompiled.cmake")])
-        self.cpp_info.set_property("cmake_components", ["compiled", "tls"] if self.options.with_tls else ["compiled"])
+        # Defines lockstep::compiled and lockstep::program, which are built in the consumer's project.
+        self.cpp_info.set_property("cmake_build_modules", [os.path.join("lib", "cmake", "lockstepConan.cmake")])
+        chosen = [name for name in ("tls", "program") if self.options.get_safe(f"with_{name}")]
+        self.cpp_info.set_property("cmake_components", ["compiled", *chosen])
 
         core = self._component("lockstep", "lockstep", ["asio::asio", "boost::headers", "xxhash::xxhash"])
         if self.options.with_boost_asio:
@@ -74,6 +85,9 @@ class LockstepConan(ConanFile):
         core.system_libs = ["pthread"]
         if self.options.with_tls:
             self._component("tls", "lockstep-tls", ["lockstep", "openssl::ssl", "openssl::crypto"])
+        if self.options.with_program:
+            needed = ["cli11::cli11", "restinio::restinio", "openssl::ssl", "openssl::crypto"]
+            self._component("program_dependencies", "lockstep-program-dependencies", needed)
 
     def _component(self, name: str, pkg_config_name: str, requires: Any) -> Any:
         component = self.cpp_info.components[name]

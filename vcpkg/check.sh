@@ -56,7 +56,7 @@ install_strictly() { # TARGETS ARGUMENT...
   # Newer versions of vcpkg download patchelf for a file of unknown type outside include/.
   local lists=("$VCPKG_ROOT"/installed/vcpkg/info/*lockstep_*.list)
   [ -f "${lists[0]}" ] || fail "vcpkg has no list of the installed files"
-  if grep -hvE '/$|^x64-linux/include/|[.](cmake|pc|json|txt)$|/copyright$' "${lists[@]}"; then
+  if grep -hvE '/$|^x64-linux/include/|[.](cmake|cpp|hpp|pc|json|txt)$|/copyright$' "${lists[@]}"; then
     fail "these files would make vcpkg download patchelf"
   fi
 }
@@ -77,6 +77,7 @@ check_checkout_port() {
 
   build_consumer "$scratch/plain" "$toolchain"
   expect_refusal "lockstep_FOUND to FALSE" configure_consumer "$scratch/plain" -DTLS=ON
+  expect_refusal "lockstep[program]" configure_template "$toolchain"
   check_pkg_config "$installed/share/pkgconfig" lockstep "$installed"
   vcpkg remove lockstep
 
@@ -86,6 +87,17 @@ check_checkout_port() {
   build_consumer "$scratch/boost" "$toolchain" -DBOOST=ON
   grep -q -e -DLOCKSTEP_USE_BOOST_ASIO "$installed/share/pkgconfig/lockstep.pc" || fail "lockstep.pc does not choose Boost"
   vcpkg remove lockstep
+}
+
+check_program() {
+  step "the template, with the feature program"
+  install_strictly "lockstep::program lockstep::lockstep" "lockstep[program]" --overlay-ports=vcpkg/ports
+  configure_template "$toolchain"
+  expect_in_template STAND_IN_cli11
+  grep -qxF "restinio_INCLUDE_DIR:PATH=$installed/include" "$scratch/shop/build/CMakeCache.txt" ||
+    fail "the template does not use vcpkg's RESTinio"
+  build_template shipping
+  vcpkg remove lockstep openssl # the feature tls must install it again
 }
 
 check_generated_port() {
@@ -112,5 +124,6 @@ check_generated_port() {
 check_without_vcpkg
 get_vcpkg
 check_checkout_port
+check_program
 check_generated_port
 step "both ports install and work"

@@ -18,7 +18,7 @@ REQUIRED_FILES = (
     "CMakeLists.txt",
     "LICENSE",
     "include/lockstep.hpp",
-    "cmake/lockstepCompiled.cmake",
+    "cmake/lockstepConan.cmake",
     "tests/mutants/install.cmake",
 )
 

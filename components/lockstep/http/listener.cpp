@@ -7,6 +7,10 @@
 
 #include <lockstep/async/wait_list.hpp>
 
+#if defined(LOCKSTEP_USE_BOOST_ASIO) && !defined(RESTINIO_USE_BOOST_ASIO)
+#define RESTINIO_USE_BOOST_ASIO
+#endif
+
 #include <poll.h>
 #include <strings.h>
 #include <sys/socket.h>

@@ -26,7 +26,7 @@ except ModuleNotFoundError:
     sys.exit(77)
 
 GENERATE = Path(__file__).resolve().parent.parent / "generate.py"
-OTHER_FILES = ["LICENSE", "include/lockstep.hpp", "cmake/lockstepCompiled.cmake", "tests/mutants/install.cmake"]
+OTHER_FILES = ["LICENSE", "include/lockstep.hpp", "cmake/lockstepConan.cmake", "tests/mutants/install.cmake"]
 URL = "https://github.com/Some-Owner/lockstep/archive/refs/tags/v1.2.3.tar.gz"
 PORT = "vcpkg/ports/some-owner-lockstep"
 VERSIONS = "vcpkg/versions/s-/some-owner-lockstep.json"

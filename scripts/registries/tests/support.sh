@@ -42,6 +42,29 @@ build_consumer() { # BUILD [CMAKE ARGUMENT...]
   cmake --build "$1" --parallel 1
 }
 
+configure_template() { # [CMAKE ARGUMENT...]
+  rm -rf "$scratch/shop"
+  "$source/dev" new "$scratch/shop"
+  # Without a URL it cannot fetch lockstep instead.
+  cmake -G Ninja -S "$scratch/shop" -B "$scratch/shop/build" -DLOCKSTEP_URL= \
+    -DCMAKE_BUILD_TYPE=Debug -DCMAKE_CXX_FLAGS_DEBUG= "$@"
+}
+
+expect_in_template() { # TEXT...
+  local text
+  for text; do
+    grep -qF -- "$text" "$scratch/shop/build/build.ninja" || fail "the template is built without $text"
+  done
+}
+
+# Builds and runs its program under an engine other than Raft.
+build_template() { # ENGINE
+  sed -i "s/= raft::service</= $1::service</" "$scratch/shop/service.hpp"
+  cmake --build "$scratch/shop/build" --target service --parallel 1
+  if find "$scratch/shop/build" -name raft.cpp.o | grep .; then fail "Raft was built"; fi
+  "$scratch/shop/build/service" shape | diff "$scratch/shop/shape.txt" - || fail "the template's program does not work"
+}
+
 # The flags must be enough to preprocess a header that needs both Asio and xxHash.
 check_pkg_config() { # DIRECTORY MODULE INCLUDE_PREFIX
   local flags

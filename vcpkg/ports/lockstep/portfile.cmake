@@ -33,10 +33,20 @@ else()
 endif()
 vcpkg_fixup_pkgconfig()
 
+# The same for lockstep::program.
+if("program" IN_LIST FEATURES)
+    vcpkg_replace_string("${package}/lockstepConfig.cmake" [["program" IN_LIST lockstep_FIND_COMPONENTS]] "1")
+else()
+    file(REMOVE_RECURSE "${package}/components")
+    file(WRITE "${package}/lockstepProgram.cmake" "macro(lockstep_add_program)
+  set(lockstep_missing \"vcpkg's ${PORT}[program]\")
+endmacro()
+")
+endif()
+
 # vcpkg's Asio and xxHash have CMake packages of their own.
 file(REMOVE "${package}/FindAsio.cmake" "${package}/FindxxHash.cmake")
 file(REMOVE_RECURSE "${CURRENT_PACKAGES_DIR}/share/doc")
-# The port does not depend on the packages of the components program and prkdb.
-file(REMOVE_RECURSE "${package}/components" "${package}/lockstepProgram.cmake")
+# The port does not depend on the packages of the component prkdb.
 file(REMOVE_RECURSE "${package}/prkdb" "${package}/lockstepPrkdb.cmake")
 vcpkg_install_copyright(FILE_LIST "${SOURCE_PATH}/LICENSE")
