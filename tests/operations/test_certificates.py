@@ -108,8 +108,7 @@ class Certificates(Case):
         system.expect("city")
         promotion = f"cityhall client --addr {system.address(2)} promote"
         self.assertIn(REFUSED, system.answer(promotion))
-        system.answer(f"cityhall client --addr {system.http(1)} status")  # the replication port
-        until(lambda: "names 'ann', and a node's must name node-N" in system.log(1))
+        self.assertIn("must name node-N", system.answer(f"cityhall client --addr {system.http(1)} status"))
         self.use("bob")
         self.output(*promotion.split())
         self.assertRegex(system.log(2), "'bob' at .* asks to promote this node")

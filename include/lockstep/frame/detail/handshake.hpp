@@ -129,9 +129,17 @@ awaitable<void> refuse(State& self, const channel_identity& ours, const handshak
     send_hello(self, ours, hello::step_t::refusal, is_ours ? static_cast<errc>(why.code.value()) : errc::remote_failure,
                why.reason_for_peer);
   }
+  // An encrypted stream may still be writing the offer, and the refusal is queued after it.
+  typename State::waiting_frame mark(self);
+  error_code unsent;
+  if (!self.reason_for_sender(0) && self.submit(mark)) {
+    parked waiter;
+    co_await waiter.wait(self.executor, mark.sender);
+    unsent = waiter.result();
+  }
   error_code ignored;
   shutdown_send(self.stream, ignored);
-  while (!self.receiving_ended()) {
+  while (!unsent && !self.receiving_ended()) {
     self.decoder.discard();
     self.start_read();
     parked waiter;
