@@ -153,7 +153,10 @@ class basic_mesh_member {
 
   // A status is too expensive for every step.
   awaitable<void> report_events(detail::member_watcher& to) {
-    for (;; co_await sleep_for(env_, std::chrono::milliseconds(250))) (void)to.look(node_->status(), env_.now());
+    for (;;) {
+      (void)to.look(node_->status(), env_.now());
+      co_await sleep_for(env_, std::chrono::milliseconds(250));
+    }
   }
 
   awaitable<void> close_parts() {
