@@ -73,6 +73,14 @@ TEST_P(slow_links, a_successor_honours_the_keepalives_that_waited_behind_a_long_
   EXPECT_EQ(seen.load.ok, 1);
 }
 
+TEST_P(slow_links, after_a_failover_a_long_command_goes_to_no_follower) {
+  const duration promotion = GetParam() == engine::shipping ? 1100ms : 0ms;
+  const result seen =
+      play({.client_mbit = 1, .bytes = 1024 * kib, .leader_dies_after = 1s, .transfer_after = promotion});
+  EXPECT_EQ(seen.load.ok, 1);
+  EXPECT_LT(seen.load.last_end, 13s);
+}
+
 TEST_P(slow_links, a_long_link_may_stall_for_some_round_trips_during_a_transfer) {
   plan given{.mbit = 1, .round_trip = 300ms, .bytes = 1024 * kib, .links_stall_for = 1500ms};
   EXPECT_EQ(play(given).elections, 0U);

@@ -42,8 +42,10 @@ class client_route final : public basic_leader_route<Env> {
  private:
   static constexpr duration least_pause = std::chrono::milliseconds(10);
   static constexpr duration longest_pause = std::chrono::milliseconds(200);
+  static constexpr std::size_t long_bytes = 64 << 10;
 
   awaitable<rpc_status> call(std::uint32_t method, bytes_view arguments, byte_buffer& result, duration limit);
+  static awaitable<rpc_status> require_leader(basic_rpc_peer<Env>& peer, duration limit);
   awaitable<void> locate_leader(time_point deadline);
   static std::optional<address> leader_of(const group_view& group) {
     const auto found = group.members.find(group.leader);
@@ -53,9 +55,10 @@ class client_route final : public basic_leader_route<Env> {
   group_check<Env> check_;
   basic_rpc_client<Env> rpc_;
   single_flight<Env> search_;
-  bool was_redirected_ = false;  // since the last successful answer
-  bool is_leaderless_ = false;   // as the last member that was asked has said
-  bool was_refused_ = false;     // as not_leader, since the last successful answer
+  std::weak_ptr<basic_rpc_peer<Env>> to_leader_;  // the connection that has last taken a proposal
+  bool was_redirected_ = false;                   // since the last successful answer
+  bool is_leaderless_ = false;                    // as the last member that was asked has said
+  bool was_refused_ = false;                      // as not_leader, since the last successful answer
   backoff pause_;
 };
 
@@ -120,9 +123,29 @@ awaitable<rpc_status> client_route<Env>::call(std::uint32_t method, bytes_view a
     status = co_await check_.check(rpc_, peer, left());
     limit = left();
   }
+  if (status.ok() && method == propose_method && arguments.size() >= long_bytes && to_leader_.lock() != peer) {
+    const time_point began = this->env().now();
+    status = co_await require_leader(*peer, limit);
+    limit = std::max<duration>(limit - (this->env().now() - began), std::chrono::milliseconds(1));
+  }
   // Not rpc_.call(), which may go on to a connection that is not checked.
   if (status.ok()) status = co_await peer->call(method, arguments, result, limit);
+  if (method == propose_method) {
+    if (status.ok()) to_leader_ = peer;
+    if (status.remote_code() == refused_not_leader) to_leader_.reset();
+  }
   co_return status;
+}
+
+// A follower refuses a long command only when all of it has arrived, and no keepalive finds the leader meanwhile.
+template <environment Env>
+awaitable<rpc_status> client_route<Env>::require_leader(basic_rpc_peer<Env>& peer, duration limit) {
+  byte_buffer result;
+  const rpc_status status = co_await peer.call(find_leader_method, {}, result, limit);
+  const std::optional<group_view> group = status.ok() ? read_value<group_view>(result.view()) : std::nullopt;
+  if (status.outcome_unknown()) co_return rpc_status(errc::closed, 0, status.message());  // the command was not sent
+  if (!group || peer.peer().node == 0 || group->leader == peer.peer().node) co_return rpc_status();
+  co_return rpc_status(errc::remote_failure, refused_not_leader, "this node does not lead");
 }
 
 template <environment Env>
