@@ -152,6 +152,17 @@ TEST_P(service_engines, what_only_raft_can_do_is_refused_with_the_reason) {
                std::invalid_argument);
 }
 
+TEST_P(service_engines, a_transfer_to_a_follower_that_lags_holds_up_no_write) {
+  start<counting>();
+  run.in().net().limit_bandwidth(group.member(leader()), group.member(2), 50'000);
+  (void)get(client.apply(tally::add{1, std::string(400'000, 'x')}));
+  auto by = client_of<counting>();
+  const auto transfer = begin(by.untyped().transfer(2, 60s));
+  run.in().run_for(2s);
+  EXPECT_EQ(get(client.apply(tally::add(), 1s)).total, 2U);
+  EXPECT_EQ(get(transfer).ok(), GetParam() == "shipping");
+}
+
 TEST_P(service_engines, full_disks_leave_a_leader_that_serves_reads) {
   start<counting>();
   (void)add();

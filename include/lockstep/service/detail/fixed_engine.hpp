@@ -123,6 +123,7 @@ class fixed_engine : public basic_engine<Env>, keepalive_log {
   [[nodiscard]] bool must_seal() const;
   awaitable<void> seal_upgrade();
   awaitable<group_answer> transfer(bytes_view arguments, time_point deadline);
+  awaitable<void> let_log_arrive(node_id successor, time_point deadline);
   awaitable<group_answer> forward_transfer(node_id to, bytes_view arguments, time_point deadline);
   awaitable<void> answer_transfer(const rpc_request& in, rpc_reply& out);
 

@@ -286,14 +286,20 @@ awaitable<group_answer> fixed_engine<Env>::transfer(bytes_view arguments, time_p
   if (!from.complete()) co_return answer_of_node(errc::malformed);
   if (!addresses_.contains(to)) co_return refused_answer("node " + std::to_string(to) + " is not a member");
   if (to == id_) co_return co_await take_lead(forces, deadline - env_.now());
-  const index_t last = log().last().index;
-  if (forces || !is_receiving(to, last)) co_return co_await forward_transfer(to, arguments, deadline);
+  if (forces || !is_receiving(to, log().last().index)) co_return co_await forward_transfer(to, arguments, deadline);
+  co_await let_log_arrive(to, deadline);  // a successor that lags far must not hold up the writers
   const auto paused = intake_.pause();
-  while (!has_stopped_ && is_receiving(to, last)) {
-    if (env_.now() >= deadline) co_return refused_answer("node " + std::to_string(to) + " is still receiving records");
+  co_await let_log_arrive(to, deadline);
+  if (env_.now() >= deadline) co_return refused_answer("node " + std::to_string(to) + " is still receiving records");
+  co_return co_await forward_transfer(to, arguments, deadline);
+}
+
+template <environment Env>
+awaitable<void> fixed_engine<Env>::let_log_arrive(node_id successor, time_point deadline) {
+  const index_t last = log().last().index;
+  while (!has_stopped_ && is_receiving(successor, last) && env_.now() < deadline) {
     (void)co_await changed(std::min(deadline, env_.now() + poll_period));
   }
-  co_return co_await forward_transfer(to, arguments, deadline);
 }
 
 template <environment Env>
