@@ -118,6 +118,7 @@ class life {
   using first = tally::service<Engine>;
   using options = typename first::engine_options;
   static constexpr bool has_promotions = std::same_as<options, shipping::member_options>;
+  static constexpr std::size_t long_bytes = 3 << 19;
 
  public:
   static void play(sim::simulation& run) {
@@ -190,7 +191,7 @@ class life {
       (void)co_await client.apply(one);
       task_group watching(env.get_executor());
       watching.spawn(note_loss(client));
-      one.ballast.assign(3 << 19, 'b');
+      one.ballast.assign(long_bytes, 'b');
       first_failure failure;
       co_await failure.of(send(client, one));
       watching.cancel();
@@ -211,9 +212,18 @@ class life {
       }
     }
   }
+  std::uint64_t least_sent_by_leader() {
+    std::uint64_t least = UINT64_MAX;
+    for (const auto& [id, where] : group().cluster().members) {
+      if (id == steps_.leader()) continue;
+      least = std::min(least, run_.in().net().bytes_sent(group().member(steps_.leader()), group().member(id)));
+    }
+    return least;
+  }
   // It takes longer than its session's expiry, and its leader may die before it has arrived.
   void send_long_record() {
     limit_members_to(125'000);
+    const std::uint64_t before = least_sent_by_leader();
     const sim::node& holder = run_.add("holder", [this](sim::env& env) { return hold_session(env); });
     // The leader must get it before it dies: Raft's first promise of grace needs all members.
     run_.in().net().limit_bandwidth(holder, group().member(steps_.leader()), 125'000'000);
@@ -225,6 +235,11 @@ class life {
     }
     run_.require(run_.in().run_until([this] { return is_long_record_over_; }, 120s), "a long record is stuck");
     run_.require(!has_lost_session_, "a session has ended behind a long record");
+    if (users_.may_lose) {  // a follower that lags would miss a version in the upgrades
+      const auto have_it = [&] { return least_sent_by_leader() >= before + long_bytes; };
+      run_.require(run_.in().run_until(have_it, 120s), "a long record does not reach the followers");
+      run_.in().run_for(10s);  // those bytes may still fill the link's buffer
+    }
     limit_members_to(0);
   }
 
