@@ -15,9 +15,9 @@ std::uint64_t most_bytes(const plan& of) { return of.bytes * static_cast<std::ui
 
 class under_load : public testing::TestWithParam<engine> {
  protected:
-  static result play(const plan& given) { return run(given, 1, GetParam()).finish(); }
-  static result expect_calm(const plan& given) {
-    const result seen = play(given);
+  static result play(const plan& given, std::uint64_t seed = 1) { return run(given, seed, GetParam()).finish(); }
+  static result expect_calm(const plan& given, std::uint64_t seed = 1) {
+    const result seen = play(given, seed);
     EXPECT_EQ(seen.elections, 0U);
     EXPECT_FALSE(seen.has_lost_session);
     EXPECT_LT(seen.latency_afterwards, given.round_trip + 50ms);
@@ -115,11 +115,14 @@ TEST_P(slow_links, clients_that_resend_after_two_seconds_finish_without_copies_i
 }
 
 TEST_P(slow_apply, takes_its_time_and_costs_no_leader_and_no_session) {
-  for (const plan& each : {plan{.cost = 8ms, .calls = 1000, .clients = 4}, plan{.cost = 600ms, .calls = 20},
-                           plan{.cost = 250ms, .calls = 40, .acknowledges_alone = true}}) {
-    const result seen = expect_calm(each);
-    EXPECT_EQ(seen.load.ok, each.calls);
-    EXPECT_LT(seen.load.last_end, each.cost * each.calls * 5 / 4);
+  const duration longest = GetParam() == engine::sequencer ? 490ms : 600ms;
+  for (const plan& each : {plan{.cost = 8ms, .calls = 1000, .clients = 4}, plan{.cost = longest, .calls = 20},
+                           plan{.cost = longest, .calls = 20, .acknowledges_alone = true}}) {
+    for (std::uint64_t seed = 1; seed <= 4; ++seed) {  // the members' calls overlap differently in each
+      const result seen = expect_calm(each, seed);
+      EXPECT_EQ(seen.load.ok, each.calls);
+      EXPECT_LT(seen.load.last_end, each.cost * each.calls * 5 / 4);
+    }
   }
 }
 

@@ -33,6 +33,7 @@
 
 #include <algorithm>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -113,8 +114,9 @@ class basic_elector : lockstep::detail::core_host<effects> {
   /// Long frames on `other`, a second mesh between the same nodes, then count as contact with a leader. They do not
   /// extend its lease, so leads() may be false for a while without an election. @param other  must outlive run().
   void share_links_with(const mesh_type& other) noexcept { beside_ = &other; }
-  /// Counts as such a contact with a follower.
-  void note_contact(node_id follower) { core_->note_transfer(follower, clock()); }
+  /// This node has just kept its thread for work that the others do too. For a while it then tolerates more silence, by
+  /// twice that time and at most an election timeout. That does not extend the lease either.
+  void note_shared_work(duration took);
 
   /// Gives up a leadership, and stays silent until resume(), so that the others elect another node. Needs no disk.
   void suspend();
@@ -164,6 +166,7 @@ class basic_elector : lockstep::detail::core_host<effects> {
   void send(const message& of);
   void watch_leader();
   [[nodiscard]] instant contact_by(time_point flowed_at, duration round_trip) const;
+  [[nodiscard]] instant contact_during_work(node_id other) const;
   [[nodiscard]] bool is_leader_sending() const;
   static elector_options completed(elector_options options);
   [[nodiscard]] instant clock() const { return env_.now().time_since_epoch(); }
@@ -172,6 +175,9 @@ class basic_elector : lockstep::detail::core_host<effects> {
   elector_options options_;
   mesh_type& mesh_;
   const mesh_type* beside_ = nullptr;
+  std::map<node_id, instant> heard_at_;  // a heartbeat, or a reply that names this node as the leader
+  duration work_slack_{};
+  instant work_slack_until_ = instant::min();
   typename Env::file_lock lock_;
   std::unique_ptr<file_type> file_;
   std::optional<election::core> core_;
@@ -275,6 +281,11 @@ void basic_elector<Env>::on_frame(node_id from, const frame_view& frame) {
     detector_.beat(from, clock());
   else
     detector_.contact(from, clock());
+  if (received->type == message_type::heartbeat ||
+      (received->type == message_type::heartbeat_reply && received->leader == mesh_.id())) {
+    heard_at_[from] = clock();
+    if (core_->role() == role::leader) core_->note_transfer(from, contact_during_work(from));
+  }
   if (options_.on_received) options_.on_received(*received);
   if (is_suspended_ || driver_.posted() >= max_waiting_messages) return;  // counts as lost
   post([this, of = *received]() -> const effects& { return core_->receive(of, clock()); });
@@ -327,11 +338,27 @@ instant basic_elector<Env>::contact_by(time_point flowed_at, duration round_trip
   return flowed_at.time_since_epoch() + lockstep::detail::time_for_stalls(round_trip, options_.core.election_timeout);
 }
 
+template <environment Env>
+void basic_elector<Env>::note_shared_work(duration took) {
+  if (took < options_.core.election_timeout / 10) return;
+  work_slack_ = std::min<duration>(2 * took, options_.core.election_timeout);
+  work_slack_until_ = clock() + 2 * options_.core.election_timeout;
+  if (core_->role() != role::leader) return;
+  for (const node_id id : core_->members()) core_->note_transfer(id, contact_during_work(id));
+}
+
+template <environment Env>
+instant basic_elector<Env>::contact_during_work(node_id other) const {
+  const auto heard = heard_at_.find(other);
+  return heard != heard_at_.end() && clock() < work_slack_until_ ? heard->second + work_slack_ : instant::min();
+}
+
 // Frames to the leader do not count, because it takes them also after it has stepped down.
 template <environment Env>
 bool basic_elector<Env>::is_leader_sending() const {
   const mesh_link link = beside_ ? beside_->link_to(watched_) : mesh_link();
-  return clock() < contact_by(link.received_at, link.round_trip) + options_.core.election_timeout;
+  const instant contact = std::max(contact_by(link.received_at, link.round_trip), contact_during_work(watched_));
+  return clock() < contact + options_.core.election_timeout;
 }
 
 template <environment Env>

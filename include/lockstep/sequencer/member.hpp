@@ -385,13 +385,10 @@ awaitable<void> basic_member<Env>::open_elector() {
   electing.on_received = [this, also = electing.on_received](const election::message& of) {
     using type = election::message_type;
     if (of.type == type::coordinator || of.type == type::heartbeat) hears_leader_ = true;
-    // Behind a slow deliver() a reply is too old to renew the lease. With quorum_acks, the order needs none.
-    const bool is_loyal = of.type == type::heartbeat_reply && of.leader == options_.id;
-    if (is_loyal && options_.quorum_acks && elector_ && elector_->leader() == options_.id)
-      elector_->note_contact(of.from);
     if (also) also(of);
   };
   elector_ = co_await elector_type::open(env_, std::move(electing), nodes_);
+  ordering_->on_long_delivery_ = [this](duration took) { elector_->note_shared_work(took); };
 }
 
 template <environment Env>

@@ -284,6 +284,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   std::string no_space_;  // why the last append has failed
   epoch_t no_space_in_ = 0;
   bool delivery_pauses_ = false;
+  std::function<void(duration took)> on_long_delivery_;
   index_t delivered_at_last_look_ = 0;  // see traffic_since()
   lockstep::detail::lag_watch lag_;
   bool was_behind_ = false;

@@ -428,6 +428,7 @@ void basic_node<Env>::deliver_some() {
     outbox_.send(answers);
     pass_answers(answers);
     if (checkpoint_.is_due(core_->delivered())) checkpoint_due_.notify_all();
+    if (delivery_pauses_ && on_long_delivery_) on_long_delivery_(slice.spent());
     if (delivery_pauses_) driver_.spawn(pause_delivery(slice));
   }
   intake_.on_delivered(delivered().index);
