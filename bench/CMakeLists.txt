@@ -59,7 +59,7 @@ target_link_libraries(lockstep_bench_empty_service PRIVATE lockstep_compiled)
 
 add_executable(lockstep_bench_overload service/overload.cpp)
 target_include_directories(lockstep_bench_overload PRIVATE "${PROJECT_SOURCE_DIR}/tests/support")
-target_link_libraries(lockstep_bench_overload PRIVATE lockstep_compiled_sim_raft)
+target_link_libraries(lockstep_bench_overload PRIVATE lockstep_compiled_sim)
 
 find_library(URING_LIBRARY uring)
 mark_as_advanced(URING_LIBRARY)

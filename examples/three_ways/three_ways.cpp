@@ -14,7 +14,7 @@ struct book {
   void apply(const signature& guest, const replicated::context&) { names.insert(guest.name); }
 };
 
-const replicated::cluster cluster("book", {{1, "n1:1"}, {2, "n2:1"}, {3, "n3:1"}});
+const replicated::cluster book_cluster("book", {{1, "n1:1"}, {2, "n2:1"}, {3, "n3:1"}});
 
 struct experiment {
   std::array<sim::node*, 4> nodes{};  // by id, as are the books
@@ -50,7 +50,7 @@ template <class Service>
 awaitable<void> take_part(sim::env& env, node_id id, typename Service::engine_options options, sim::simulation& run,
                           experiment& all) {
   all.books[id] = {};
-  const auto self = co_await Service::open(env, cluster, id, all.books[id], "/book", options);
+  const auto self = co_await Service::open(env, book_cluster, id, all.books[id], "/book", options);
   task_group running(env.get_executor());
   running.spawn(self->run());
   running.spawn(sign(env, *self, id, run, all));
