@@ -197,6 +197,29 @@ TEST(sequencer_member, waits_for_the_highest_member_before_the_first_election) {
   EXPECT_THAT(g.machines[1].self->waits_for(), ElementsAre());
 }
 
+TEST(sequencer_member, the_highest_member_leads_the_first_epoch_at_once_however_they_start_and_on_a_slow_disk) {
+  for (std::uint64_t seed = 1; seed <= 40; ++seed) {
+    SCOPED_TRACE("seed " + std::to_string(seed));
+    std::uint64_t state = seed;
+    const auto below = [&state](std::uint64_t ms) { return std::chrono::milliseconds(splitmix64(state) % ms); };
+    group g({}, [seed](member_options& options) {
+      options.majority_gate = options.quorum_acks = seed % 2 == 0;
+      if (seed % 8 >= 2) options.belonging.emplace();
+    });
+    for (node_id turn = 0; turn != 3; ++turn) {
+      g.in.run_for(below(turn == 1 ? 6000 : 300));
+      const node_id id = 1 + (seed + turn) % 3;
+      g.start(id);
+      ASSERT_TRUE(g.run_until([&] { return g.machines[id].self != nullptr; }));
+    }
+    const duration sync = g.node(3).disk_time.extra = below(700);  // the others wait 250 ms for an answer
+    const auto& elector = g.machines[1].self->elector();
+    EXPECT_TRUE(g.run_until([&] { return elector.leader() != 0; }, sync + 500ms));
+    g.in.run_for(3s);
+    EXPECT_EQ(std::pair(elector.leader(), elector.epoch()), std::pair(node_id{3}, epoch_t{1}));
+  }
+}
+
 TEST(sequencer_member, elects_without_a_missing_member_when_its_patience_ends_unless_it_must_wait) {
   bool must_wait = true;
   group g({1, 2}, [&](member_options& options) {

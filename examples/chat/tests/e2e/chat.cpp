@@ -81,11 +81,11 @@ TEST(chat_demo, all_nodes_show_the_same_messages_in_the_same_order) {  // demo 1
 }
 
 TEST(chat_demo, nodes_that_are_started_by_hand_for_the_first_time_wait_for_each_other) {  // demo 1
-  constexpr std::chrono::milliseconds leader_timeout = 800ms;
+  constexpr std::chrono::milliseconds leader_timeout = 2500ms;  // a sync that takes longer counts as a failure
   chat_group group(3, leader_timeout);
   group.start(1);
   (void)group.log(1, "membership", "INFO", "Waiting for node_2, node_3 before a leader is elected");
-  EXPECT_FALSE(group.node(1).err().try_wait_for("Became LEADER", 0, 3 * leader_timeout));
+  EXPECT_FALSE(group.node(1).err().try_wait_for("Became LEADER", 0, 2 * leader_timeout));
   group.start(2);
   (void)group.log(1, "membership", "INFO", "Waiting for node_3 before a leader is elected");
   group.start(3);

@@ -157,12 +157,15 @@ LOCKSTEP_SEQUENCER_DECL void core::on_election(const message& in) {
     wait_for(outranked_by(in) ? in.from : 0, "its leader holds an election");
   }
   if (std::holds_alternative<following>(state_)) return;
+  const waiting* const wait = std::get_if<waiting>(&state_);
+  const bool is_undecided = wait && wait->for_node == 0;
   if (outranked_by(in)) {
     overdue_.reset();
-    if (std::holds_alternative<campaigning>(state_) && !passed_over_.contains(in.from)) {
+    // The higher node answers no campaign while it stores its epoch, so none may begin now.
+    if ((is_undecided || std::holds_alternative<campaigning>(state_)) && !passed_over_.contains(in.from)) {
       wait_for(in.from, "node " + std::to_string(in.from) + ", which is higher, holds an election");
     }
-  } else if (const waiting* const wait = std::get_if<waiting>(&state_); wait && wait->for_node == 0 && may_campaign()) {
+  } else if (is_undecided && may_campaign()) {
     campaign("node " + std::to_string(in.from) + ", which is lower, holds an election");
   }
 }

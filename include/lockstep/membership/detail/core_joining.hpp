@@ -50,6 +50,8 @@ LOCKSTEP_SEQUENCER_DECL void core::on_join(const message& in) {
   message& answer = send_list(in.from.where, message_type::join_ack);
   answer.joined = accepts;
   answer.life = in.from.life;
+  // After a long time alone, the next round of requests would come too late for the first election.
+  if (accepts && !is_known && std::holds_alternative<joining>(state_)) send(in.from.where, message_type::join);
 }
 
 LOCKSTEP_SEQUENCER_DECL void core::on_join_ack(const message& in) {
