@@ -93,6 +93,11 @@ constexpr epoch_t first_term_of_successor(epoch_t last) noexcept {
 /// A call of batch_method with more requests is malformed.
 inline constexpr std::size_t max_batch_requests = 1024;
 
+namespace detail {
+/// From this size on, a record may hold up a keepalive on a slow link.
+inline constexpr std::size_t long_record_bytes = 64 << 10;
+}  // namespace detail
+
 /// The reasons for which a member rejects a request; see rpc_status::remote_code().
 enum group_refusal : std::uint32_t {
   refused_malformed = 1,

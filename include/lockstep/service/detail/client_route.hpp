@@ -42,7 +42,6 @@ class client_route final : public basic_leader_route<Env> {
  private:
   static constexpr duration least_pause = std::chrono::milliseconds(10);
   static constexpr duration longest_pause = std::chrono::milliseconds(200);
-  static constexpr std::size_t long_bytes = 64 << 10;
 
   awaitable<rpc_status> call(std::uint32_t method, bytes_view arguments, byte_buffer& result, duration limit);
   static awaitable<rpc_status> require_leader(basic_rpc_peer<Env>& peer, duration limit);
@@ -123,7 +122,7 @@ awaitable<rpc_status> client_route<Env>::call(std::uint32_t method, bytes_view a
     status = co_await check_.check(rpc_, peer, left());
     limit = left();
   }
-  if (status.ok() && method == propose_method && arguments.size() >= long_bytes && to_leader_.lock() != peer) {
+  if (status.ok() && method == propose_method && arguments.size() >= long_record_bytes && to_leader_.lock() != peer) {
     const time_point began = this->env().now();
     status = co_await require_leader(*peer, limit);
     limit = std::max<duration>(limit - (this->env().now() - began), std::chrono::milliseconds(1));

@@ -184,7 +184,7 @@ awaitable<group_answer> fixed_engine<Env>::propose(bytes_view record, duration l
     group_answer granted = co_await room.wait(deadline, &is_deposed);
     if (!granted.ok() && !is_deposed()) co_return granted;
   }
-  if (is_settled()) keepalives_.guard_sessions_from(record);
+  if (record.size() >= long_record_bytes && is_settled()) keepalives_.guard_sessions_from(record);
   while (leads_in(tenure) && !log().has_room_for(record.size() + head_bytes) && env_.now() < deadline) {
     (void)co_await changed(std::min(deadline, env_.now() + poll_period));
   }

@@ -56,7 +56,6 @@ class member_keepalives {
   awaitable<group_answer> confirm(duration limit);
 
  private:
-  static constexpr std::size_t long_bytes = 64 << 10;
   static constexpr std::uint64_t longest_ns_per_byte = 8000;  // at 1 Mbit/s, the slowest link that is supported
 
   bool append_grace(char is_promised) { return log_.append(as_bytes(std::string(grace_request) + is_promised)); }
@@ -81,9 +80,11 @@ class member_keepalives {
 // The next keepalive is due when a third of the expiry has passed, and may wait for all that is uncommitted.
 template <environment Env>
 void member_keepalives<Env>::guard_sessions_from(bytes_view record) {
-  if (record.size() < long_bytes || machine_.table->group() == 0) return;
-  for (const announcement& each : engine_.announcements()) {
-    if (log_.may_predate_grace() && !each.has("grace") && !machine_.table->knows_grace()) return;
+  if (record.size() < long_record_bytes || machine_.table->group() == 0) return;
+  if (log_.may_predate_grace() && !machine_.table->knows_grace()) {
+    for (const announcement& each : engine_.announcements()) {
+      if (!each.has("grace")) return;
+    }
   }
   const std::uint64_t passed_ns =
       engine_.log_time_ns(env_.now()) + 3 * (log_.uncommitted_bytes() + record.size()) * longest_ns_per_byte;
