@@ -112,7 +112,7 @@ awaitable<void> serve_node(env& on, stop_signal& signal, const node_command& com
     throw usage_error(command.data_dir + " holds another program's data; choose an empty directory");
   }
   co_await sync_names(on, file_paths::parent(data.path));
-  replicated::detail::warn_if_open(on, command.operators);
+  command.operators.warn_if_open(on);
   node_settings settings = settings_of(on, command);
   std::vector<listening> ports;
   if (settings.clients) ports.push_back({"clients", settings.clients->local_address()});

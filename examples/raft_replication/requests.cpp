@@ -30,7 +30,7 @@ std::string check_operator(const raft::operator_rule& rule, const peer_info& cal
   switch (asked.what) {
     case verb::add:
     case verb::promote:
-    case verb::remove: return rule.check(caller, raft::detail::operation_of(change_of(asked)));
+    case verb::remove: return rule.check(caller, change_of(asked));
     case verb::transfer: return rule.check(caller, raft::detail::transfer_to(asked.node));
     default: return {};
   }

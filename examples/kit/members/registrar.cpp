@@ -62,7 +62,7 @@ answer registrar::answer_with(verdict is, std::string text) const {
 
 awaitable<answer> registrar::carry_out(request asked, const peer_info& caller) {
   if (asked.what != verb::list) {
-    std::string objection = operators_.check(caller, replicated::detail::operation_of(change_of(asked)));
+    std::string objection = operators_.check(caller, change_of(asked));
     if (!objection.empty()) co_return answer_with(verdict::refused, std::move(objection));
   }
   if (asked.what == verb::note_removal) {

@@ -133,7 +133,7 @@ struct node_operators {
 template <environment Env>
 void serve_operators(Env& env, rpc_service& on, basic_node_base<Env>& node,
                      operator_options options = operator_options()) {
-  if (!options.objection) detail::warn_if_open(env, options.operators);
+  if (!options.objection) options.operators.warn_if_open(env);
   using served_type = detail::node_operators<Env>;
   const auto served = std::make_shared<const served_type>(served_type{env, node, std::move(options)});
   on.on(operator_method, [served](const rpc_request& in, rpc_reply& out) { return served->answer(in, out); });

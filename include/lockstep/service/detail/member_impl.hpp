@@ -67,7 +67,7 @@ void basic_serving_member<Env>::serve_clients() {
 
 template <environment Env>
 void basic_serving_member<Env>::serve_on(basic_server<Env>& by) {
-  detail::warn_if_open(this->env(), operators());
+  operators().warn_if_open(this->env());
   engine_->serve_on(by);
   by.on(options_.client_purpose, service_, options_.clients);
 }

@@ -10,7 +10,7 @@ namespace lockstep::raft {
 
 template <environment Env>
 void basic_host_base<Env>::serve_operators(rpc_service& on, operator_options options) {
-  if (!options.objection) detail::warn_if_open(env_, options.operators);
+  if (!options.objection) options.operators.warn_if_open(env_);
   const auto rules = std::make_shared<const operator_options>(std::move(options));
   on.on(operator_method,
         [this, rules](const rpc_request& in, rpc_reply& out) { return answer_operator(*rules, in, out); });
