@@ -53,6 +53,20 @@ TEST_P(service_engines, a_failover_without_loss_keeps_sessions_and_watches) {
   EXPECT_EQ(get(changes.next()).change.value().total, 2U);
 }
 
+class shipping_engine : public service_engines {};
+INSTANTIATE_TEST_SUITE_P(under, shipping_engine, testing::Values("shipping"), engine_name);
+
+TEST_P(shipping_engine, a_promotion_that_could_lose_writes_is_refused_with_the_reason) {
+  start<counting>();
+  (void)add();
+  for (const node_id id : {1U, 3U}) group.member(id).crash();
+  auto fresh = client_of<counting>();  // a call on a dead connection would have an unknown outcome
+  const group_answer refused = get(fresh.untyped().transfer(2, 30s));
+  EXPECT_EQ(refused.error, replicated::detail::refused_answer("").error);
+  EXPECT_FALSE(refused.outcome_unknown);
+  EXPECT_THAT(refused.text, testing::HasSubstr("writes would be lost"));
+}
+
 TEST_P(service_engines, a_failover_that_loses_records_ends_sessions_and_gives_watches_a_gap) {
   acknowledge_alone();
   start<counting>();
