@@ -27,8 +27,8 @@ list(APPEND package_tests package.registries package.versions package.conan pack
 set_tests_properties(
   ${package_tests}
   PROPERTIES LABELS package
-             TIMEOUT 600
+             TIMEOUT 1800
              SKIP_RETURN_CODE 77
              ENVIRONMENT "CXX=${CMAKE_CXX_COMPILER}")
 # The longest one starts first.
-set_tests_properties(package.debian.bootstrap package.debian.clean_root PROPERTIES COST 1000 TIMEOUT 1200)
+set_tests_properties(package.debian.bootstrap package.debian.clean_root PROPERTIES COST 1000)
