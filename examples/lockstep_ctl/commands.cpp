@@ -197,8 +197,13 @@ awaitable<void> commands::change(raft::change_type type, node_id node, std::stri
 }
 
 awaitable<void> commands::check_newcomer() {
-  const raft::member_view newcomer = co_await look_at(given_.at);
-  if (newcomer.id == 0) refuse("start the new node first: " + newcomer.not_ready);
+  const time_point until = env_.now() + std::min<duration>(left() / 2, 5s);  // a script may just have started it
+  for (;;) {
+    const raft::member_view newcomer = co_await look_at(given_.at);
+    if (newcomer.id != 0) co_return;
+    if (env_.now() >= until) refuse("start the new node first: " + newcomer.not_ready);
+    co_await sleep_for(env_, 50ms);
+  }
 }
 
 awaitable<void> commands::add() {
@@ -229,9 +234,17 @@ awaitable<void> commands::replace() {
   if (given_.node == given_.old_node)
     throw examples::usage_error("the new node needs an id of its own; to keep the id, use remove, add and promote");
   const raft::group_view group = co_await find_group();
+  const std::string at = given_.at.to_string();
+  const auto listed = group.members.find(given_.node);
+  if (!group.members.contains(given_.old_node) && listed != group.members.end() && listed->second == at) {
+    const raft::member_view seen = co_await look_at(given_.at);
+    if (seen.id == given_.node && seen.votes) {  // repeated after an unknown outcome
+      co_return print_done(
+          fmt::format("node {} votes already, and node {} is not a member", given_.node, given_.old_node));
+    }
+  }
   require_member(group, given_.old_node);
   co_await check_newcomer();
-  const std::string at = given_.at.to_string();
   co_await change(raft::change_type::add_learner, given_.node, at);
   const raft::group_answer promoted = co_await try_change(raft::change_type::add_voter, given_.node, std::string());
   if (promoted.text.starts_with(fmt::format("node {} gets no vote", given_.node))) {

@@ -41,6 +41,8 @@ class Ctl(Case):
         roles = {row["id"]: row["role"] for row in json.loads(self.ctl(system, "status -o json"))}
         self.assertEqual(sorted(roles), [1, 2, 4])
         self.assertEqual(sorted(roles.values()), ["leader", "voter", "voter"])
+        self.assertIn("votes already", self.ctl(system, f"replace 3 4 {system.address(4)}"))
+        self.assertIn("not a member", self.ctl(system, f"replace 3 5 {system.address(4)}", 1))
         system.lose(1)
         system.put("after")
 
