@@ -41,6 +41,13 @@ struct catchup_mirror : test::mirrored_log {
     running.spawn(catchup::mirror(env, *log, members.at(1), options));
     co_await running.join();
   }
+  awaitable<void> follow_for(sim::env& env, duration time) {
+    task_group running(env.get_executor());
+    running.spawn(follow(env));
+    co_await sleep_for(env, time);
+    running.cancel();
+    co_await running.join();
+  }
   void make_histories_differ() {
     start();
     ASSERT_TRUE(becomes_equal());
@@ -65,6 +72,15 @@ TEST_F(catchup_mirror, waits_out_an_absent_source_a_silent_one_and_a_full_disk) 
   machine(2).storage.set_capacity(UINT64_MAX);
   ASSERT_TRUE(becomes_equal());
   EXPECT_EQ(copy.lock()->last().index, 200U);
+}
+
+TEST_F(catchup_mirror, does_not_report_its_cancellation) {
+  machine(1).start([this](sim::env& env) { return write(env); });
+  world.run_for(1s);
+  machine(2).start([this](sim::env& env) { return follow_for(env, 5s); });
+  ASSERT_TRUE(becomes_equal());
+  ASSERT_TRUE(comes_true([this] { return copy.expired(); }));
+  EXPECT_EQ(events, "");
 }
 
 TEST_F(catchup_mirror, throws_if_the_histories_differ) {

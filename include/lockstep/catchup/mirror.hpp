@@ -85,7 +85,7 @@ awaitable<void> mirror(Env& env, basic_append_log<Env>& log, address source,
   linking.channel.cluster = options.cluster;
   linking.channel.max_frame_bytes = std::max(linking.channel.max_frame_bytes, 2 * log.options().max_payload_bytes);
   linking.on_change = [&](const link_report& now) {
-    if (now.state != link_state::waiting || !now.error) return;
+    if (now.state != link_state::waiting || !now.error || is_cancelled(now.error)) return;
     if (!lockstep::detail::needs_operator(now.error)) return events.interrupted(now.text);
     failure.emplace(now.error, now.text);
     failed.notify_all();
