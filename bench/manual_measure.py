@@ -138,12 +138,6 @@ def instructions(now: Round) -> Samples:
     yield "instructions/follower", sum(followers) / len(followers)
 
 
-def syncs(now: Round) -> Samples:
-    with tempfile.TemporaryDirectory() as scratch:
-        printed = subprocess.check_output([now.programs / "lockstep_bench_syncs", str(now.seconds / 2)], cwd=scratch)
-    yield from ((f"syncs/{name}", rate) for name, rate in json.loads(printed).items())
-
-
 def group_rates(block: str, clients: list[int], flags: list[str], now: Round) -> Samples:
     load = ["--clients=" + ",".join(map(str, clients)), *flags]
     for sync, words in ("off", load), ("on", [*load, "--sync"]):
@@ -241,7 +235,6 @@ class Section:
 
 SECTIONS = {
     "limits": Section(limits, "lockstep_bench"),
-    "syncs": Section(syncs, "lockstep_bench_syncs"),
     "peers": Section(peers, "lockstep_bench_raft lockstep_bench_peers", "peers"),
     "remote": Section(
         remote, "raft_node raft_ctl lockstep_bench_raft lockstep_bench_empty_service", "peers etcd dragonboat java"

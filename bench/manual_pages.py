@@ -20,8 +20,9 @@ PEERS = {  # lockstep's side, the other side, and the load
     "rocksdb": ("log", "RocksDB", "64 writers"),
     "leveldb": ("log", "LevelDB's log", "1 writer, no sync"),
 }
-HEADLINE_PEERS = [("raft_node", "Aeron Cluster"), ("raft_node", "etcd"), ("Raft block", "dragonboat")]
-REMOTE_PEERS = [*HEADLINE_PEERS, ("empty service", "Aeron Cluster"), ("raft_node", "Raft block")]
+HEADLINE_PEERS = [("raft_node", "etcd"), ("Raft block", "dragonboat")]
+AERON_PEERS = [("raft_node", "Aeron Cluster"), ("empty service", "Aeron Cluster")]
+REMOTE_PEERS = [*HEADLINE_PEERS, *AERON_PEERS, ("raft_node", "Raft block")]
 IN_FLIGHT_HEADING = " | ".join(f"{each:,} in flight" for each in rows.IN_FLIGHT)
 DATABASE_PEERS = [("prkdb-cluster", "nats"), ("prkdb", "redis")]
 
@@ -90,6 +91,8 @@ def peers(of: Results) -> str:
     lines = []
     for name, cells in PEERS.items():
         rates = [number(of.median(f"peers/{name}/{side}")) for side in ("lockstep", "peer")]
+        if name == "hashicorp":
+            rates[0] = "see above"  # remote() has this load
         lines.append([*cells, *rates, times(against_peer(of, name))])
     return table("lockstep | other system | load | lockstep, a second | other, a second | ratio", lines)
 
@@ -142,39 +145,33 @@ def instructions(of: Results) -> str:
     return f"{number(client + leader + 2 * follower)} user instructions: {parts}"
 
 
-def syncs(of: Results) -> str:
-    def cells(by: str, loops: int) -> Iterable[str]:
-        today = f"syncs/{loops}/thread, fdatasync"
-        return (times(of.ratio(f"syncs/{loops}/{by}, {way}", today)) for way in rows.SYNC_WAYS)
-
-    lines = [[loops, by, *cells(by, loops)] for loops in (1, 3) for by in ("thread", "io_uring")]
-    return table(" | ".join(["loops", "by", *(f"`{way}`" for way in rows.SYNC_WAYS)]), lines)
-
-
 def limits(of: Results) -> str:
     def rate(name: str, side: str) -> str:
         value = of.median(f"{name}/{side}")
         return f"{number(value / 2**30)} GiB" if rows.LIMITS[name] == "B/s" else number(value)
 
     lines = [
-        [f"`{name}`", rate(name, "lockstep"), rate(name, "limit"), times(against_limit(of, name))]
+        [f"`{name}`", rate(name, "lockstep")]
+        + (["", ""] if name in rows.ONLY_BARE else [rate(name, "limit"), times(against_limit(of, name))])
         + [times(against_limit(of, name, "bare")) if name in rows.BARE else ""]
         for name in rows.LIMITS
     ]
     return table("name | lockstep, a second | limit, a second | ratio | ratio to the bare program", lines)
 
 
-def group_rates(of: Results, block: str, counts: list[int]) -> str:
+def group_rates(of: Results, block: str, counts: list[int], *, synced_rate: bool) -> str:
     def cells(load: str) -> list[str]:
         return [with_range(of, f"{load}/per_second"), *(number(of.median(f"{load}/{p}_us")) for p in ("p50", "p99"))]
 
+    first = 0 if synced_rate else 1
     lines = []
     for clients in counts:
         off, on = f"{block}/off/{clients}", f"{block}/on/{clients}"
         share = of.ratio(f"{on}/per_second", f"{on}/limit_per_second").middle
-        lines.append([f"{clients:,}", *cells(off), *cells(on), number(share, 2)])
-    columns = "a second | p50 µs | p99 µs"
-    return table(f"clients | sync off: {columns} | sync on: {columns} | of the sync limit", lines)
+        lines.append([f"{clients:,}", *cells(off), *cells(on)[first:], number(share, 2)])
+    columns = ["a second", "p50 µs", "p99 µs"]
+    unsynced, synced = " | ".join(columns), " | ".join(columns[first:])
+    return table(f"clients | sync off: {unsynced} | sync on: {synced} | of the sync limit", lines)
 
 
 def failover(of: Results) -> str:
@@ -230,17 +227,15 @@ def simulator(of: Results) -> str:
 
 def parts(of: Results) -> dict[str, str]:
     """A part that begins with a line break is a block. The others stand within a line, but never at its start."""
-    edit = of.median("live/live_node/edit")
     return {
         "setting": setting(of),
         "peers": peers(of),
         "remote": remote(of),
         "distant": distant(of),
         "instructions": instructions(of),
-        "syncs": syncs(of),
         "limits": limits(of),
-        "raft": group_rates(of, "raft", rows.RAFT_CLIENTS),
-        "sequencer": group_rates(of, "sequencer", rows.SEQUENCER_CLIENTS),
+        "raft": group_rates(of, "raft", rows.RAFT_CLIENTS, synced_rate=False),  # remote() has that rate
+        "sequencer": group_rates(of, "sequencer", rows.SEQUENCER_CLIENTS, synced_rate=True),
         "failover": failover(of),
         "live-files": live_files(of),
         "prkdb-follower": databases(of, ["prkdb", "redis", "postgres"]),
@@ -250,14 +245,7 @@ def parts(of: Results) -> dict[str, str]:
         "simulator": simulator(of),
         # The README's headline figures.
         "headline": headline(of),
-        "raft-killed": f"{number(of.median('failover/raft/killed'), 2)} ms",
         "processors": of.machine["processors"],
-        "ordered": number(of.median("sequencer/off/1000/per_second")),
-        "ordered-synced": number(of.median("sequencer/on/1000/per_second")),
-        "idle-processor": f"{number(of.median('idle/percent'), 2)} %",
-        "idle-memory": f"{number(of.median('idle/kib'), 2)} KiB",
-        "live-edit": f"{number(edit)} ms",
-        "syncthing-edit": f"{number(of.median('live/Syncthing/edit'))} ms",
     }
 
 

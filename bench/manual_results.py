@@ -89,11 +89,11 @@ LIMITS = {  # the pairs of run.py, with their unit
     "ship/follower_log/1KiB": "B/s",
 }
 BARE = ["frame/pipelined/100B", "append/100B/recycled", "ship/sealed/1KiB", "ship/follower_log/1KiB"]
+ONLY_BARE = ["ship/sealed/1KiB"]  # the rate of its limit varies severalfold, and bounds nothing
 IN_FLIGHT = [1, 64, 1024]
 FIXED_RATES = [1000, 4000, 16_000, 64_000, 256_000]
 PERCENTILES = {"p50": "p50", "p99": "p99", "p999": "p99.9"}
 DISTANT_IN_FLIGHT = [1, 1024]
-SYNC_WAYS = ["fdatasync", "RWF_DSYNC", "O_DIRECT"]
 RAFT_CLIENTS = [1, 16, 256, 1024]
 SEQUENCER_CLIENTS = [1, 64, 1000]
 SYNCHRONIZERS = ["live_node", "Syncthing", "lsyncd"]
