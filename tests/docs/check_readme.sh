@@ -1,6 +1,8 @@
 #!/bin/sh
-# Checks that the sources shown in documents match the files that are compiled, and that links to documents and sections
-# resolve.
+# Checks that links to documents and sections resolve, that the evidence of docs/guarantees.md exists, and that the code
+# in documents matches its files. In any document, one of these marks ties the next code block to a file:
+#   <!-- PATH, kept equal by a test -->            the block is the whole file
+#   <!-- PATH, an excerpt checked by a test -->    each line of the block, except "// ...", occurs in the file
 # Usage: check_readme.sh SOURCE_DIR
 set -eu
 cd "$1"
@@ -8,35 +10,45 @@ cd "$1"
 status=0
 shown=$(mktemp)
 trap 'rm -f "$shown"' EXIT
-shows() { # DOCUMENT SOURCE MOST_LINES
-  awk -v mark="<!-- $2, kept equal by a test -->" '
-    $0 == mark { found = 1 }
-    found && /^```cpp$/ { inside = 1; next }
-    inside && /^```$/ { exit }
-    inside' "$1" >"$shown"
-  if ! diff -u "$2" "$shown"; then
-    echo "$1 does not show $2 as it is" >&2
-    status=1
-  fi
-  lines=$(wc -l <"$shown")
-  if [ "$lines" -gt "$3" ]; then
-    echo "$2 has $lines lines, more than $3" >&2
-    status=1
-  fi
+# Without git, as in a release's archive, the folders that .gitignore names are left out.
+documents=$(git ls-files '*.md' 2>/dev/null) || true
+[ -n "$documents" ] ||
+  documents=$(find . \( -path ./build -o -path ./data -o -path './.*cache' \) -prune -o -name '*.md' -print)
+
+# Prints the code block that follows a mark, and fails if other text comes first.
+block_after() { # DOCUMENT LINE
+  awk -v mark="$2" '
+    NR <= mark || (!inside && /^$/) { next }
+    !inside { if (!/^```/) exit; inside = 1; next }
+    /^```$/ { closed = 1; exit }
+    { print }
+    END { exit !closed }' "$1"
 }
-shows README.md examples/quickstart/quickstart.cpp 25
-shows README.md examples/lock_service/locks.hpp 42
-shows README.md examples/lock_service/lock_service.cpp 18
-shows docs/rpc.md examples/thermometer/thermometer.cpp 60
-shows docs/catchup.md examples/mirrored_log/mirrored_log.cpp 65
-shows docs/simulation.md examples/tickets/tickets.hpp 60
-shows docs/simulation.md examples/tickets/simulated_tickets.cpp 40
-shows docs/shipping.md examples/three_ways/guest_book.hpp 20
-shows docs/sequencer.md examples/ordered_lines/ordered_lines.cpp 115
-shows docs/sequencer.md examples/blocks/exchange.hpp 35
-shows docs/log.md examples/blocks/ledger.hpp 20
-shows docs/election.md examples/blocks/elected_job.hpp 25
-shows docs/embedding.md examples/blocks/one_port.hpp 40
+matches() { # SOURCE KIND
+  if [ "$2" = kept ]; then
+    diff -u "$1" "$shown"
+    return
+  fi
+  grep -v '^ *// \.\.\.$' "$shown" | while IFS= read -r text; do
+    grep -qF -e "$text" "$1" || {
+      echo "+$text"
+      exit 1
+    }
+  done
+}
+for document in $documents; do
+  marks=$(awk '/^<!-- [^ ]+, (kept equal|an excerpt checked) by a test -->/ { print NR "," $2 $3 }' "$document")
+  for mark in $marks; do
+    line=${mark%%,*}
+    source=$(echo "$mark" | cut -d , -f 2)
+    if ! block_after "$document" "$line" >"$shown" || ! matches "$source" "${mark##*,}"; then
+      echo "$document:$line does not show $source as it is" >&2
+      status=1
+    fi
+  done
+done
+
+python3 -B tests/docs/check_guarantees.py || status=1
 
 # Documents say that this state machine takes less than 150 lines.
 lines=$(wc -l <examples/kit/kv/kv.hpp)
@@ -50,10 +62,6 @@ sections() {
   awk '/^```/ { code = !code } !code && /^#/' "$1" | tr '[:upper:]' '[:lower:]' |
     sed 's/^#* //; s/[^a-z0-9 _-]//g; s/ /-/g'
 }
-# Without git, as in a release's archive, the folders that .gitignore names are left out.
-documents=$(git ls-files '*.md' 2>/dev/null) || true
-[ -n "$documents" ] ||
-  documents=$(find . \( -path ./build -o -path ./data -o -path './.*cache' \) -prune -o -name '*.md' -print)
 for document in $documents; do
   # Links contain no spaces. Code blocks are skipped, because a lambda looks like a link.
   # shellcheck disable=SC2013
