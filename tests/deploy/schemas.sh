@@ -8,8 +8,8 @@ cd "$(dirname "$0")/../.."
 # shellcheck source=tests/support/verdicts.sh
 . "tests/support/verdicts.sh"
 
-tags=$(grep -rhoE '\blockstep:[0-9][0-9.]*[0-9]' deploy docs/deployment.md README.md | sort -u)
-[ "$tags" = "lockstep:$version" ] || fail "deploy/, docs/deployment.md and README.md must name lockstep:$version, and name $tags"
+tags=$(grep -rhoE '\blockstep:[0-9][0-9.]*[0-9]' deploy docs/deployment.md docs/building.md | sort -u)
+[ "$tags" = "lockstep:$version" ] || fail "deploy/, docs/deployment.md and docs/building.md must name lockstep:$version, and name $tags"
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT

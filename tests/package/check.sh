@@ -5,7 +5,7 @@
 #   check.sh find_package WORK      from WORK/moved; also its versions, its components, and when Asio is missing
 #   check.sh pkg_config WORK        from WORK/moved
 #   check.sh add_subdirectory WORK  from a source tree, also through FetchContent's OVERRIDE_FIND_PACKAGE
-#   check.sh fetch_content WORK     from a git URL, with the README's lines
+#   check.sh fetch_content WORK     from a git URL, with the lines of docs/building.md
 #   check.sh prkdb WORK             PrkDB's example from WORK/moved, with its README's lines
 #   check.sh template WORK          a new project against WORK/moved, on Boost.Asio and under shipping
 #   check.sh template_fetched WORK  a new project that fetches lockstep, with the commands of its README
@@ -160,7 +160,7 @@ new_repository() { # NAME [PATH...]
 check_fetch_content() {
   new_repository repository
   new_consumer fetch_content
-  grep '^include(FetchContent)\|^FetchContent_' "$source/README.md" |
+  grep '^include(FetchContent)\|^FetchContent_' "$source/docs/building.md" |
     sed "s|GIT_REPOSITORY [^ ]*|GIT_REPOSITORY \"file://$repository\"|" >"$project/from_readme.cmake"
   build_consumer lock_service
   "$project/replicates.sh" "$project/build/lock_service"

@@ -7,9 +7,10 @@ source=$(cd "$here/../.." && pwd)
 # shellcheck source=tests/support/verdicts.sh
 . "$here/../support/verdicts.sh"
 
-# Prints the README's command that ends with the comment WAY.
-readme_command() { # WAY
-  sed -n "s/ *# $1\$//p" "$source/README.md" | grep . || fail "README.md has no command for: $1"
+# Prints the command that ends with the comment WAY, from the README or another page.
+readme_command() { # WAY [PAGE]
+  local page=${2:-README.md}
+  sed -n "s/ *# $1\$//p" "$source/$page" | grep . || fail "$page has no command for: $1"
 }
 
 # Copies what a user gets with a release, less the tests and programs.

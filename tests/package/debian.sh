@@ -72,7 +72,7 @@ check_image() {
   container=$(buildah from scratch)
   buildah add --quiet "$container" "$base" /
   buildah commit --quiet --rm "$container" docker.io/library/debian:12-slim
-  read -ra arguments <<<"$(readme_command "an image")"
+  read -ra arguments <<<"$(readme_command "an image" docs/building.md)"
   (cd "$source" && buildah build --pull-never --build-context packages=build/packages "${arguments[@]:2}") >"$scratch/log" 2>&1 ||
     fail "$(cat "$scratch/log")"
   container=$(buildah from --pull-never "${arguments[-2]}")
