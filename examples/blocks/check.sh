@@ -1,25 +1,31 @@
 #!/bin/sh
 # Each example goes on when a member is killed, and its other members stop cleanly.
-# Usage: check.sh BLOCKS
+# Usage: check.sh BLOCKS, with this folder's other programs beside it
 set -eu
 blocks=$1
+bin=$(dirname "$blocks")
 scratch=$(mktemp -d)
 members=
 reader=
 trap 'kill -9 $members $reader 2>/dev/null || true; rm -rf "$scratch"' EXIT
 
-begin() { # EXAMPLE
-  mkdir "$scratch/$1"
-  cd "$scratch/$1"
+begin() { # COMMAND...
+  folder=$(mktemp -d -p "$scratch")
+  cd "$folder"
   : >out
   for id in 3 2 1; do
-    "$blocks" "$1" $id >>out &
+    "$@" $id >>out &
     members="$members$! "
   done
 }
 kill_highest() {
   kill -9 "${members%% *}"
   members=${members#* }
+}
+kill_lowest() {
+  members=${members% }
+  kill -9 "${members##* }"
+  members="${members% *} "
 }
 end() {
   for pid in $members; do
@@ -36,17 +42,37 @@ eventually() { # COMMAND...
   echo "never true: $*" >&2
   exit 1
 }
+prints() { # TEXT COMMAND...
+  expected=$1
+  shift
+  [ "$("$@")" = "$expected" ]
+}
 turns() { grep -c '^invoice 1 ' out; }
 has_turns() { [ "$(turns)" -ge "$1" ]; }
 
-begin job
+cd "$scratch"
+"$bin/frames" serve &
+members="$! "
+eventually prints "$(printf '0: olleh\n1: dlrow')" "$bin/frames" hello world
+eventually prints "0: " "$bin/frames" ""
+end
+
+begin "$bin/guests" serve
+eventually prints "guests: 1" "$bin/guests" sign 2 ann # signing twice changes nothing
+for id in 2 3; do eventually prints "ann has signed" "$bin/guests" find $id ann; done
+kill_lowest
+eventually prints "promoted without loss" "$bin/guests" promote 2
+eventually prints "guests: 2" "$bin/guests" sign 3 bob
+end
+
+begin "$bin/invoices"
 eventually has_turns 1
 kill_highest
 eventually has_turns $(($(turns) + 2))
 end
 grep '^invoice 1 ' out | cut -d ' ' -f 5 | sort -c -n -u
 
-begin exchange
+begin "$blocks" exchange
 "$blocks" orders 1 >feed &
 reader=$!
 [ "$("$blocks" order buy)" = "order 1" ]
@@ -59,7 +85,7 @@ wait "$reader"
 reader=
 end
 
-begin museum
+begin "$blocks" museum
 eventually "$blocks" visit >before
 for id in 1 2; do eventually grep -rq visit museum-$id; done # a new member counts once it has caught up
 kill_highest
