@@ -1,6 +1,6 @@
 #!/bin/sh
 # Three nodes keep a lock while each of them is killed, and then all of them at once; it is free when its lease is over.
-# Under the simulator no seed fails, and the first draft does, as README.md shows it.
+# Under the simulator no seed fails, and the first draft does, as docs/service.md shows it.
 # Usage: check.sh LOCK_SERVICE SIMULATED_LOCKS SOURCE_DIR
 set -eu
 service=$1
@@ -83,9 +83,9 @@ if "$simulated" draft >draft.out; then
   echo "the simulator finds nothing wrong with the draft" >&2
   exit 1
 fi
-awk '/^\$ simulated_locks draft$/ { shown = 1; next } /^```$/ { shown = 0 } shown' "$sources/README.md" >shown
+awk '/^\$ simulated_locks draft$/ { shown = 1; next } /^```$/ { shown = 0 } shown' "$sources/docs/service.md" >shown
 diff -u shown draft.out || {
-  echo "README.md does not show what simulated_locks draft prints" >&2
+  echo "docs/service.md does not show what simulated_locks draft prints" >&2
   exit 1
 }
 cmp "$sources/docs/images/locks.svg" locks.svg || {
