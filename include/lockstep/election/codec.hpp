@@ -1,5 +1,5 @@
-// [building material] Encodes and decodes the election's messages, without I/O. Each is the payload of one frame. The
-// connection identifies the sender and the receiver. Little-endian:
+// Encodes and decodes the election's messages, without I/O. Each is the payload of one frame. The connection identifies
+// the sender and the receiver. Little-endian:
 //
 //      0      1         2       10         18      26       34
 //     +------+---------+-------+----------+-------+--------+
@@ -17,16 +17,17 @@
 
 namespace lockstep::election {
 
-/// Appends the encoded message to `to`.
-void encode_message(byte_buffer& to, const message& value);
+/// Appends the encoded message to `buffer`.
+void encode_message(byte_buffer& buffer, const message& value);
 
-/// Decodes a message that arrived on the connection between `from` and `to`. Returns nothing if it is malformed.
-std::optional<message> decode_message(bytes_view bytes, node_id from, node_id to) noexcept;
+/// Decodes a message that arrived on the connection between `sender` and `receiver`. Returns nothing if it is
+/// malformed.
+std::optional<message> decode_message(bytes_view bytes, node_id sender, node_id receiver) noexcept;
 
 // --- implementation
 
-inline void encode_message(byte_buffer& to, const message& value) {
-  field_writer(to)
+inline void encode_message(byte_buffer& buffer, const message& value) {
+  field_writer(buffer)
       .number(static_cast<std::uint8_t>(value.type))
       .number(static_cast<std::uint8_t>(value.granted ? 1 : 0))
       .number(value.epoch)
@@ -35,13 +36,13 @@ inline void encode_message(byte_buffer& to, const message& value) {
       .number(value.leader);
 }
 
-inline std::optional<message> decode_message(bytes_view bytes, node_id from, node_id to) noexcept {
+inline std::optional<message> decode_message(bytes_view bytes, node_id sender, node_id receiver) noexcept {
   field_reader fields(bytes);
   const auto type = fields.number<std::uint8_t>();
   const auto granted = fields.number<std::uint8_t>();
   message value;
-  value.from = from;
-  value.to = to;
+  value.from = sender;
+  value.to = receiver;
   value.epoch = fields.number<std::uint64_t>();
   value.priority = fields.number<std::uint64_t>();
   value.round = fields.number<std::uint64_t>();

@@ -1,38 +1,4 @@
-// [building material] core: one node's part in the election of a leader by priority, as a pure state machine: no I/O,
-// no clock, no suspension.
-//
-//   election::core core({.id = 2, .seed = seed}, {1, 2, 3}, stored, now);
-//   perform(core.tick(now));                       // core.deadline() has passed; the first tick sends probes
-//   perform(core.receive(message, now));           // a message arrived
-//   perform(core.suspect(leader, why, now));       // the failure detector suspects the leader
-//   perform(core.disconnected(other, now));        // or connected()
-//
-// Every input returns its effects. The driver performs them in the order in which `effects` lists them, and finishes
-// before the next input. Do not act on the core's accessors until then.
-//
-// This is the bully algorithm (Garcia-Molina, "Elections in a Distributed Computing System", IEEE Transactions on
-// Computers C-31(1), 1982). A node that misses the leader asks the others. It yields to a live higher node, and leads
-// if there is none. Every leader begins a new epoch. Two things differ from the paper:
-//   - A working leader is not displaced. A candidate asks lower nodes too, and gives up if any node still hears a
-//     leader. A higher node that returns therefore follows the current leader.
-//   - With the majority gate, a candidate claims an epoch, and leads it only when a majority of the members consents.
-//
-// Guarantees: a node's epoch never decreases, even across crashes, and is durable before the node sends it. If messages
-// arrive and no node fails, exactly one member leads and all others follow it. With the gate, an epoch has at most one
-// leader, which steps down when it has not heard from a majority for an election timeout.
-//
-// With leases (detail/core_lease.hpp), a leader also gives up before another one can begin.
-//
-// Limits:
-//   - Without the gate, each side of a partition elects a leader, possibly in the same epoch. When the partition heals,
-//     the leader of the later epoch stays; two leaders of one epoch both campaign for a later one. A node that can send
-//     but not receive can depose a healthy leader. If two leaders at once would do harm, enable the gate.
-//   - With the gate, a minority partition has no leader. Without leases, a deposed leader does not notice at once. In
-//     any case its requests may arrive late: reject them by their older epoch.
-//   - The highest node may lose if messages are lost, or if it is not elected within an election timeout.
-//   - A node that reaches the leader's followers, but not the leader, stays without a leader.
-//   - Nothing is guaranteed if the nodes disagree about the members. With the gate, add or remove one node at a time,
-//     while there is a leader, and wait until all nodes follow it before the next change.
+// The election of a leader by priority, as a pure state machine.
 #pragma once
 
 #include "lockstep/base/ids.hpp"
@@ -56,6 +22,7 @@ namespace lockstep::election {
 
 using lockstep::instant;
 
+/// A node's part in the election at one moment.
 enum class role : std::uint8_t {
   joining,    ///< knows no leader: it probes for one, or waits for the outcome of an election
   candidate,  ///< has asked whether it may lead
@@ -63,6 +30,7 @@ enum class role : std::uint8_t {
   leader,
 };
 
+/// The kinds of election messages. The numbers are sent between nodes.
 enum class message_type : std::uint8_t {
   probe = 1,            ///< asks which node leads
   election = 2,         ///< the sender campaigns, unless a higher node is alive or a node hears a leader
@@ -96,6 +64,7 @@ struct hard_state {
   friend bool operator==(const hard_state&, const hard_state&) = default;
 };
 
+/// One node's identity and priority, and the timeouts of the election.
 struct core_options {
   node_id id = 0;
   std::optional<std::uint64_t> priority;  ///< the highest wins, and the higher id breaks ties; defaults to the id
@@ -114,6 +83,7 @@ struct core_options {
 
 /// A change of leadership, for the application or its log.
 struct event {
+  /// The kinds of change.
   enum class what : std::uint8_t {
     leader_lost,     ///< this node no longer follows `node`
     election_begun,  ///< this node campaigns; if it wins, it leads `epoch` or a later one
@@ -135,6 +105,7 @@ struct effects {
   std::vector<event> events;          ///< 3. report these, in order
   std::string broken;                 ///< if not empty: an epoch has two leaders despite the gate; the node must stop
 
+  /// Empties all fields, and keeps the vectors' memory for the next input.
   void clear() {
     persist.reset();
     send.clear();
@@ -183,11 +154,49 @@ struct leading {
 };
 }  // namespace detail
 
-/// See the top of this file. Thread safety: none. While a leader leads and is followed, inputs allocate nothing.
+/// One node's part in the election of a leader by priority. It is a pure state machine without I/O, clock or
+/// suspension. basic_elector runs it on a network and a disk.
+///
+/// @code
+///   election::core core({.id = 2, .seed = seed}, {1, 2, 3}, stored, now);
+///   perform(core.tick(now));                       // core.deadline() has passed; the first tick sends probes
+///   perform(core.receive(message, now));           // a message arrived
+///   perform(core.suspect(leader, why, now));       // the failure detector suspects the leader
+///   perform(core.disconnected(other, now));        // or connected()
+/// @endcode
+///
+/// Every input returns its effects. The driver performs them in the order in which `effects` lists them, and finishes
+/// before the next input. Do not act on the core's accessors until then.
+///
+/// This is the bully algorithm (Garcia-Molina, "Elections in a Distributed Computing System", IEEE Transactions on
+/// Computers C-31(1), 1982). A node that misses the leader asks the others. It yields to a live higher node, and leads
+/// if there is none. Every leader begins a new epoch. Two things differ from the paper:
+///   - A working leader is not displaced. A candidate asks lower nodes too, and gives up if any node still hears a
+///     leader. A higher node that returns therefore follows the current leader.
+///   - With the majority gate, a candidate claims an epoch, and leads it only when a majority of the members consents.
+///
+/// Guarantees: a node's epoch never decreases, even across crashes, and is durable before the node sends it. If
+/// messages arrive and no node fails, exactly one member leads and all others follow it. With the gate, an epoch has at
+/// most one leader, which steps down when it has not heard from a majority for an election timeout.
+///
+/// With leases (detail/core_lease.hpp), a leader also gives up before another one can begin.
+///
+/// Limits:
+///   - Without the gate, each side of a partition elects a leader, possibly in the same epoch. When the partition ends,
+///     the leader of the later epoch stays; two leaders of one epoch both campaign for a later one. A node that can
+///     send but not receive can depose a healthy leader. If two leaders at once would do harm, enable the gate.
+///   - With the gate, a minority partition has no leader. Without leases, a deposed leader does not notice at once. In
+///     any case its requests may arrive late: reject them by their older epoch.
+///   - The highest node may lose if messages are lost, or if it is not elected within an election timeout.
+///   - A node that reaches the leader's followers, but not the leader, stays without a leader.
+///   - Nothing is guaranteed if the nodes disagree about the members. With the gate, add or remove one node at a time,
+///     while there is a leader, and wait until all nodes follow it before the next change.
+///
+/// Thread safety: none. While a leader leads and is followed, inputs allocate nothing.
 class core {
  public:
-  /// A node that is not in `members` has not joined yet, and only follows. `stored` is the last persisted state; the
-  /// caller may raise its epoch to one that is known from elsewhere, such as a log.
+  /// Starts without a leader. A node that is not in `members` has not joined yet, and only follows. `stored` is the
+  /// last persisted state; the caller may raise its epoch to one that is known from elsewhere, such as a log.
   core(const core_options& options, quorums::majority members, hard_state stored, instant now);
   core(const core&) = delete;
   core& operator=(const core&) = delete;
@@ -196,14 +205,15 @@ class core {
 
   /// Advances the time. Call it at deadline(); extra calls are harmless.
   const effects& tick(instant now);
-  /// Handles a message. `in.to` must be this node, and `in.from` is trusted. Non-members may only probe.
-  const effects& receive(const message& in, instant now);
+  /// Handles a message. `incoming.to` must be this node, and `incoming.from` is trusted. Non-members may only probe.
+  const effects& receive(const message& incoming, instant now);
   /// Reports that `other` is silent, with a human-readable reason. Any message from it ends the suspicion.
-  const effects& suspect(node_id other, std::string_view why, instant now);
+  const effects& suspect(node_id other, std::string_view reason, instant now);
+  /// Reports a new connection, which makes `other` reachable again. A leader announces itself to that node.
   const effects& connected(node_id other, instant now);
   /// Reports that the connection is lost or cannot be made. It acts like suspect(), and ends a promise to `other`.
   const effects& disconnected(node_id other, instant now);
-  /// Reports that nodes have joined or left. The limits at the top of this file say when that is safe.
+  /// Reports that nodes have joined or left. The limits of this class say when that is safe.
   const effects& change_members(quorums::majority members, instant now);
   /// Reports that `epoch` is known from elsewhere to have had a leader. A leader of an earlier epoch steps down.
   const effects& hear_of_epoch(epoch_t epoch, instant now);
@@ -212,17 +222,21 @@ class core {
   /// Steps down if this node leads `epoch`. It then has priority 0 until there is a leader again.
   const effects& resign(epoch_t epoch, instant now);
 
-  /// Reports that a long frame to or from `other` made progress at `at`, and may have crowded out its replies. A leader
-  /// then stays, although its lease ends as usual. This input has no effects.
-  void note_transfer(node_id other, instant at);
+  /// Reports that a long frame to or from `other` made progress at `moment`, and may have crowded out its replies. A
+  /// leader then stays, although its lease ends as usual. This input has no effects.
+  void note_transfer(node_id other, instant moment);
 
   // --- accessors
 
+  /// The role after the last input. With leases, a leader must also check lease_end() before it acts.
   [[nodiscard]] election::role role() const noexcept;
+  /// This node's core_options::id.
   [[nodiscard]] node_id id() const noexcept { return options_.id; }
-  /// Returns 0 if no leader is known.
+  /// The leader as far as this node knows, or 0 if it knows none.
   [[nodiscard]] node_id leader() const noexcept;
+  /// The latest epoch that this node has entered. It never decreases.
   [[nodiscard]] epoch_t epoch() const noexcept { return hard_.epoch; }
+  /// The nodes that vote and may lead, as given to the constructor or to change_members().
   [[nodiscard]] const quorums::majority& members() const noexcept { return members_; }
   /// With leases, a leader may act only before this time. Without them, and for a sole member, it is instant::max().
   [[nodiscard]] instant lease_end() const;
@@ -230,6 +244,7 @@ class core {
   [[nodiscard]] bool is_bound_at(instant now) const noexcept { return now < promise_.until && has_promise_beside(0); }
   /// The time of the next tick(), or instant::max() if no timer is running.
   [[nodiscard]] instant deadline() const noexcept;
+  /// Copies the state for monitoring, which allocates.
   [[nodiscard]] core_status status() const;
   /// The human-readable reason for the last change of role or leader.
   [[nodiscard]] const std::string& last_change() const noexcept { return last_change_; }

@@ -1,4 +1,4 @@
-// [building material] The former path of election/node.hpp.
+// The former path of election/node.hpp.
 #pragma once
 
 #include "lockstep/election/node.hpp"

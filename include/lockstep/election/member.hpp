@@ -1,13 +1,4 @@
-// member: runs work on one elected node of a group. It assembles the connections and the elector.
-//
-// @code
-//   election::member_options options("cron", 1, {{1, address("10.0.0.1:5001")}, {2, address("10.0.0.2:5001")}, …});
-//   const auto member = co_await election::member::open(env, options);
-//   member->while_leading([&](epoch_t token) { return send_invoices(token); });
-//   co_await serve(env, *member, options.members.at(1));
-// @endcode
-//
-// docs/election.md has the guarantees.
+// Runs work on one elected node of a group.
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
@@ -23,11 +14,13 @@
 
 namespace lockstep::election {
 
+/// The group, this node's place in it, and the timeout after which a silent leader is replaced.
 struct member_options {
-  // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
+  /// Sets the defaults. The struct is no aggregate, because g++ 12 destroys those twice in expressions with co_await.
   member_options() {}
-  member_options(std::string group, node_id which, std::map<node_id, address> all)
-      : cluster(std::move(group)), id(which), members(std::move(all)) {}
+  /// Sets `cluster`, `id` and `members`, which are all that a member needs.
+  member_options(std::string group, node_id own_id, std::map<node_id, address> addresses)
+      : cluster(std::move(group)), id(own_id), members(std::move(addresses)) {}
 
   std::string cluster;  ///< the same on every member
   node_id id = 0;
@@ -40,11 +33,23 @@ struct member_options {
   std::function<void(const member_event&)> on_event;
 };
 
-/// One node of a group that elects a leader by majority. Members with other ids or another timeout refuse each other.
+/// One node of a group that elects a leader by majority, and runs work on that leader. It assembles the connections and
+/// the elector.
+///
+/// @code
+///   election::member_options options("cron", 1, {{1, address("10.0.0.1:5001")}, {2, address("10.0.0.2:5001")}, …});
+///   const auto member = co_await election::member::open(env, options);
+///   member->while_leading([&](epoch_t token) { return send_invoices(token); });
+///   co_await serve(env, *member, options.members.at(1));
+/// @endcode
+///
+/// Members with other ids or another timeout refuse each other. docs/election.md has the guarantees.
+///
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_member {
  public:
+  /// Opens or creates the directory. The member makes no connection before run().
   /// @param env  outlives the member. @throws invalid_argument for the options; what basic_elector::open() throws.
   static awaitable<std::unique_ptr<basic_member>> open(Env& env, member_options options);
   basic_member(const basic_member&) = delete;
@@ -63,20 +68,24 @@ class basic_member {
 
   /// True on at most one node at a time. It reads the clock, so it is right even after a pause of the process.
   [[nodiscard]] bool leads() const noexcept { return elector_->leads() && holds(elector_->epoch()); }
-  /// 0: none is known.
+  /// The leader as far as this node knows, or 0 if it knows none.
   [[nodiscard]] node_id leader() const noexcept { return elector_->leader(); }
   /// Why this node takes no part in a working group. Empty: it is ready.
   [[nodiscard]] std::string not_ready() const;
-  /// Prometheus text; docs/embedding.md has the names.
+  /// The member's metrics in Prometheus' text format; docs/embedding.md has the names.
   [[nodiscard]] std::string metrics_text() const;
 
-  /// These four are for serve(). close() keeps the lease until the work has ended, so the work must not await it.
+  /// The server's handshake options, with this member's identity. serve() calls it.
   [[nodiscard]] channel_options hello() const { return mesh_.hello(); }
+  /// Registers the connections between members with a server that does not run yet. serve() calls it.
   void serve_on(basic_server<Env>& port) {
     port.on(purpose, [this](basic_channel<Env>& peer) { return mesh_.serve(peer); });
     port.reserve(purpose, options_.members.size());
   }
+  /// Connects to the other members, takes part in elections and runs the leader's work, until close(). Call it once.
   awaitable<void> run();
+  /// Cancels the work and closes the connections. It keeps the lease until the work has ended, so the work must not
+  /// await it. Idempotent.
   awaitable<void> close() { return closing_.run(close_parts()); }
 
  private:

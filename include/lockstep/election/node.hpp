@@ -1,23 +1,4 @@
-// [building material] elector: a member's part in electing a leader. Runs the election core with a failure detector
-// over a mesh. docs/election.md has the guarantees.
-//
-//   lockstep::mesh mesh(env, mesh_options);
-//   election::elector_options options;
-//   options.directory = "/var/lib/chat/election";
-//   options.members = {1, 2, 3};
-//   auto elector = co_await election::elector::open(env, options, mesh);
-//   ... a server that serves the mesh, mesh.set_members() ...
-//   group.spawn(elector->run());
-//   for (election::leadership known;;) {
-//     const error_code closed = co_await elector->changed(known);
-//     if (closed) break;
-//     if (known.role == election::role::leader) lead(known.epoch);
-//     else follow(known.leader, known.epoch);                // leader 0: there is none
-//   }
-//
-// An epoch is durable before any other node learns of it. A member whose address refuses connections counts as failed,
-// so a dead process is noticed before its heartbeats time out. A node that was paused itself suspects no other node:
-// see election/failure_detector.hpp.
+// The elector, which runs the election core on a network and a disk.
 #pragma once
 
 #include "lockstep/async/detail/cancellation_point.hpp"
@@ -41,8 +22,9 @@
 
 namespace lockstep::election {
 
+/// The voters, the directory and the timeouts of a basic_elector.
 struct elector_options {
-  // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
+  /// Sets the defaults. The struct is no aggregate, because g++ 12 destroys those twice in expressions with co_await.
   elector_options() {}
 
   core_options core;      ///< times and priority; the id comes from the mesh; seed 0 draws a random one
@@ -78,7 +60,32 @@ struct stored_state {
   friend bool operator==(const stored_state&, const stored_state&) = default;
 };
 
-/// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
+/// One node's part in electing a leader. It runs election::core with a failure detector over a mesh that the program
+/// owns. A program without a mesh of its own uses election::basic_member, which assembles all of this.
+///
+/// @code
+///   lockstep::mesh mesh(env, mesh_options);
+///   election::elector_options options;
+///   options.directory = "/var/lib/chat/election";
+///   options.members = {1, 2, 3};
+///   auto elector = co_await election::elector::open(env, options, mesh);
+///   ... a server that serves the mesh, mesh.set_members() ...
+///   group.spawn(elector->run());
+///   for (election::leadership known;;) {
+///     const error_code closed = co_await elector->changed(known);
+///     if (closed) break;
+///     if (known.role == election::role::leader) lead(known.epoch);
+///     else follow(known.leader, known.epoch);                // leader 0: there is none
+///   }
+/// @endcode
+///
+/// An epoch is durable before any other node learns of it. A member whose address refuses connections counts as failed,
+/// so a dead process is noticed before its heartbeats time out. A node that was paused itself suspects no other node:
+/// see election/failure_detector.hpp.
+///
+/// docs/election.md has the guarantees.
+///
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_elector : lockstep::detail::core_host<effects> {
  public:
@@ -99,7 +106,7 @@ class basic_elector : lockstep::detail::core_host<effects> {
   /// Cancellation: as close(), and throws operation_aborted.
   awaitable<void> run();
 
-  /// Changes the voters. The limits in election/core.hpp say when that is safe with the majority gate.
+  /// Changes the voters. The limits of election::core say when that is safe with the majority gate.
   void set_members(quorums::majority members);
 
   /// Reports that `epoch` has had a leader, which may be gone. See core::hear_of_epoch().
@@ -114,12 +121,13 @@ class basic_elector : lockstep::detail::core_host<effects> {
   /// Long frames on `other`, a second mesh between the same nodes, then count as contact with a leader. They do not
   /// extend its lease, so leads() may be false for a while without an election. @param other  must outlive run().
   void share_links_with(const mesh_type& other) noexcept { beside_ = &other; }
-  /// This node has just kept its thread for work that the others do too. For a while it then tolerates more silence, by
-  /// twice that time and at most an election timeout. That does not extend the lease either.
-  void note_shared_work(duration took);
+  /// Reports that this node has just blocked its thread with work that the others do too. For a while it then tolerates
+  /// more silence: twice `elapsed`, and at most an election timeout. That does not extend the lease.
+  void note_shared_work(duration elapsed);
 
   /// Gives up a leadership, and stays silent until resume(), so that the others elect another node. Needs no disk.
   void suspend();
+  /// Takes part again after suspend(). Messages that arrived in between are lost.
   void resume();
 
   /// Waits until the leadership differs from `known`, and stores it there. @return no error; closed.
@@ -129,15 +137,21 @@ class basic_elector : lockstep::detail::core_host<effects> {
   /// Stops taking part; the others notice when the connections end. Idempotent. Cancellation: not honoured.
   awaitable<void> close();
 
+  /// This node's view of the leadership, which is never ahead of its durable state.
   [[nodiscard]] const leadership& now() const noexcept { return now_; }
+  /// The leader in now(), or 0 if none is known.
   [[nodiscard]] node_id leader() const noexcept { return now_.leader; }
+  /// The epoch in now(). A leader can use it as a fencing token.
   [[nodiscard]] epoch_t epoch() const noexcept { return now_.epoch; }
   /// With the majority gate, true on at most one node at a time. Unlike now(), it reads the clock.
   [[nodiscard]] bool leads() const noexcept {
     return now_.role == role::leader && !driver_.stopped() && clock() < core_->lease_end();
   }
+  /// Whether a leader needs the consent of a majority; see core_options::majority_gate.
   [[nodiscard]] bool has_majority_gate() const noexcept { return options_.core.majority_gate; }
+  /// Copies the core's state for monitoring, with its view of each peer.
   [[nodiscard]] core_status status() const { return core_->status(); }
+  /// The pure core, for inspection. It is ahead of now() while a write waits for the disk.
   [[nodiscard]] const election::core& core() const noexcept { return *core_; }
 
  private:
@@ -196,18 +210,22 @@ extern template class basic_elector<real::env>;
 
 }  // namespace lockstep::election
 
-/// "LOCKELE1"; the words are epoch, agreed, life.
+/// The layout of an elector's state file, "LOCKELE1". The words are `epoch`, `agreed` and `life`.
 template <>
 struct lockstep::node_storage::state_layout<lockstep::election::stored_state> {
   using state = lockstep::election::stored_state;
   static constexpr std::uint64_t magic = 0x31454c45'4b434f4c;
   using words = std::array<std::uint64_t, 3>;
 
-  static words encode(const state& of) noexcept { return {of.hard.epoch, of.hard.agreed, of.life}; }
-  static state decode(const words& from) noexcept { return {{from[0], from[1]}, from[2]}; }
-  static bool may_follow(const state& next, const state& now) noexcept {
-    const auto& [epoch, agreed] = now.hard;
-    return (now.life == 0 || next.life == now.life) &&
+  /// The words that the state file stores.
+  static words encode(const state& value) noexcept { return {value.hard.epoch, value.hard.agreed, value.life}; }
+  /// The inverse of encode().
+  static state decode(const words& fields) noexcept { return {{fields[0], fields[1]}, fields[2]}; }
+  /// Whether `next` may replace `current`. The incarnation stays, the epoch never falls, and an agreement holds for its
+  /// whole epoch.
+  static bool may_follow(const state& next, const state& current) noexcept {
+    const auto& [epoch, agreed] = current.hard;
+    return (current.life == 0 || next.life == current.life) &&
            (next.hard.epoch > epoch || (next.hard.epoch == epoch && (agreed == 0 || next.hard.agreed == agreed)));
   }
 };
@@ -339,9 +357,9 @@ instant basic_elector<Env>::contact_by(time_point flowed_at, duration round_trip
 }
 
 template <environment Env>
-void basic_elector<Env>::note_shared_work(duration took) {
-  if (took < options_.core.election_timeout / 10) return;
-  work_slack_ = std::min<duration>(2 * took, options_.core.election_timeout);
+void basic_elector<Env>::note_shared_work(duration elapsed) {
+  if (elapsed < options_.core.election_timeout / 10) return;
+  work_slack_ = std::min<duration>(2 * elapsed, options_.core.election_timeout);
   work_slack_until_ = clock() + 2 * options_.core.election_timeout;
   if (core_->role() != role::leader) return;
   for (const node_id id : core_->members()) core_->note_transfer(id, contact_during_work(id));

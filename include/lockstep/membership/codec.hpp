@@ -1,4 +1,4 @@
-// [building material] Encodes and decodes the membership messages, without I/O. Each is the payload of one frame.
+// Encodes and decodes the membership messages, without I/O. Each is the payload of one frame.
 // Little-endian:
 //
 //   message = type u8 | joined u8 | why u8 | cluster text | from member | life u64
@@ -17,10 +17,10 @@
 
 namespace lockstep::membership {
 
-/// Appends the encoded message to `to`. The destination, `value.to`, is not encoded.
-void encode_message(byte_buffer& to, const message& value);
+/// Appends the encoded message to `buffer`. The destination, `value.to`, is not encoded.
+void encode_message(byte_buffer& buffer, const message& value);
 
-/// Returns nothing if the message is malformed.
+/// Decodes the payload of one frame. Returns nothing if the message is malformed.
 std::optional<message> decode_message(bytes_view bytes);
 
 // --- implementation
@@ -44,8 +44,8 @@ inline bool decode_member(field_reader& from, member& to) {
 
 }  // namespace detail
 
-inline void encode_message(byte_buffer& to, const message& value) {
-  field_writer fields(to);
+inline void encode_message(byte_buffer& buffer, const message& value) {
+  field_writer fields(buffer);
   fields.number(static_cast<std::uint8_t>(value.type))
       .number(static_cast<std::uint8_t>(value.joined ? 1 : 0))
       .number(static_cast<std::uint8_t>(value.why))

@@ -1,27 +1,4 @@
-// [building material] core: one node's part in tracking a cluster's members, as a pure state machine: no I/O, no clock,
-// no suspension.
-//
-//   membership::core core({.self = {2, life, here}, .cluster = "chat", .seeds = {there}, .seed = seed}, now);
-// core.deadline() has passed; the first tick asks the seeds
-// a message arrived
-// the election has a result
-// this node leaves permanently
-//
-// Every input returns its effects, which the driver performs before the next input. A node asks its seeds until it has
-// joined. The leader keeps the member list, and a seed that is a follower redirects the node to it. Before there is a
-// leader, the seeds accept nodes themselves. The first leader's list then replaces theirs, and a node that is missing
-// from it asks again. There is no gossip: the leader sends the whole list in its answers, after each change, and
-// periodically. It sends the list to the seeds too, so that clusters that started separately merge.
-//
-// Guarantees: a list has one node for each id. An earlier list (by epoch, leader and version) never replaces a later
-// one. A node is refused, with the reason, if it belongs to another cluster, fails core_options::admits, or uses
-// another node's id. If messages arrive, a joining node appears on every member's list, and a leaving node on none.
-//
-// Limits:
-//   - Failures are not detected. A node stays a member until it leaves or remove() is called.
-//   - Nodes may briefly have different lists, and no majority approves a list. For quorums, use Raft's members.
-//   - A delayed join request can add a node again after it has left.
-//   - Nodes are not authenticated.
+// The tracking of a cluster's members, as a pure state machine.
 #pragma once
 
 #include "lockstep/base/address.hpp"
@@ -48,6 +25,7 @@ namespace lockstep::membership {
 
 using lockstep::instant;
 
+/// A node on the member list, with the address at which the others reach it.
 struct member {
   node_id id = 0;
   std::uint64_t life = 0;  ///< the incarnation: random, created and stored with the node's data
@@ -56,6 +34,7 @@ struct member {
   friend bool operator==(const member&, const member&) = default;
 };
 
+/// The kinds of membership messages. The numbers are sent between nodes.
 enum class message_type : std::uint8_t {
   join = 1,      ///< asks to become a member
   join_ack = 2,  ///< accepts the node, or redirects it to the leader
@@ -65,14 +44,16 @@ enum class message_type : std::uint8_t {
   members = 6,  ///< the leader's list
 };
 
+/// Why a node may not join.
 enum class refusal : std::uint8_t {
   wrong_cluster,   ///< the seed belongs to another cluster
   duplicate_node,  ///< a member has the same id and another incarnation
   not_admitted,    ///< no seed admits the node, or it admits no seed: see core_options::admits
 };
 
-constexpr std::string_view to_string(refusal why) noexcept {
-  switch (why) {
+/// Words a refusal for an operator.
+constexpr std::string_view to_string(refusal reason) noexcept {
+  switch (reason) {
     case refusal::wrong_cluster: return "the seed belongs to another cluster";
     case refusal::duplicate_node: return "another node with this id is a member of the cluster";
     case refusal::not_admitted: return "one of the two is not admitted by the other, with its id and address";
@@ -80,7 +61,7 @@ constexpr std::string_view to_string(refusal why) noexcept {
   return {};
 }
 
-/// Each field lists the message types that use it. It is empty in the others.
+/// A message between two nodes. Each field lists the message types that use it. It is empty in the others.
 struct message {
   message_type type = message_type::join;
   std::string cluster;
@@ -96,6 +77,7 @@ struct message {
   std::vector<member> members;  ///< join_ack, members: ascending by id
 };
 
+/// One node's identity, its seeds, the rules of admission, and the retry intervals.
 struct core_options {
   member self;
   std::string cluster;
@@ -118,6 +100,7 @@ struct core_options {
   int leave_rounds = 5;
 };
 
+/// How far this node is with joining or leaving. `left` and `refused` are final.
 enum class state : std::uint8_t { joining, joined, leaving, left, refused };
 
 /// The reason why this node cannot join, and the node that refused it.
@@ -134,6 +117,7 @@ struct effects {
   bool left = false;                    ///< leave() has completed
   std::optional<refused_join> refused;  ///< this node cannot join; the core ignores further input
 
+  /// Empties all fields, and keeps the memory of `send` for the next input.
   void clear() {
     send.clear();
     members_changed = joined = left = false;
@@ -141,9 +125,37 @@ struct effects {
   }
 };
 
-/// See the top of this file. Thread safety: none.
+/// One node's part in tracking a cluster's members. It is a pure state machine without I/O, clock or suspension.
+/// membership::basic_node runs it on a network.
+///
+/// @code
+///   membership::core core({.self = {2, life, here}, .cluster = "chat", .seeds = {there}, .seed = seed}, now);
+/// core.deadline() has passed; the first tick asks the seeds
+/// a message arrived
+/// the election has a result
+/// this node leaves permanently
+/// @endcode
+///
+/// Every input returns its effects, which the driver performs before the next input. A node asks its seeds until it has
+/// joined. The leader keeps the member list, and a seed that is a follower redirects the node to it. Before there is a
+/// leader, the seeds accept nodes themselves. The first leader's list then replaces theirs, and a node that is missing
+/// from it asks again. There is no gossip: the leader sends the whole list in its answers, after each change, and
+/// periodically. It sends the list to the seeds too, so that clusters that started separately merge.
+///
+/// Guarantees: a list has one node for each id. An earlier list (by epoch, leader and version) never replaces a later
+/// one. A node is refused, with the reason, if it belongs to another cluster, fails core_options::admits, or uses
+/// another node's id. If messages arrive, a joining node appears on every member's list, and a leaving node on none.
+///
+/// Limits:
+///   - Failures are not detected. A node stays a member until it leaves or remove() is called.
+///   - Nodes may briefly have different lists, and no majority approves a list. For quorums, use Raft's members.
+///   - A delayed join request can add a node again after it has left.
+///   - Nodes are not authenticated.
+///
+/// Thread safety: none.
 class core {
  public:
+  /// Sends nothing yet: the first tick() asks the seeds.
   core(core_options options, instant now);
   core(const core&) = delete;
   core& operator=(const core&) = delete;
@@ -152,9 +164,12 @@ class core {
 
   /// Advances the time. Call it at deadline(); extra calls are harmless.
   const effects& tick(instant now);
-  const effects& receive(const message& in, instant now);
+  /// Handles a message. It ignores answers to another incarnation of this node, and everything once this node has left
+  /// or was refused.
+  const effects& receive(const message& incoming, instant now);
   /// Reports the election's result; `leader` is 0 if there is none. An epoch older than the last one is ignored.
   const effects& lead_by(node_id leader, epoch_t epoch, instant now);
+  /// Begins to leave for good. effects::left reports the end, after a confirmation or after core_options::leave_rounds.
   const effects& leave(instant now);
   /// Removes a node that is permanently gone. Sets `ec` to not_leader, or to wrong_node if `id` is this node or
   /// unknown.
@@ -162,12 +177,15 @@ class core {
 
   // --- accessors
 
+  /// How far this node is with joining or leaving.
   [[nodiscard]] membership::state state() const noexcept { return static_cast<membership::state>(state_.index()); }
   /// The members in ascending order of id. The list always includes this node.
   [[nodiscard]] const std::vector<member>& members() const noexcept { return members_; }
+  /// The entry of `id` in members(), or null. It is valid until the next input.
   [[nodiscard]] const member* find(node_id id) const noexcept;
-  /// Returns 0 if no leader is known.
+  /// The leader as far as this node knows, or 0 if it knows none.
   [[nodiscard]] node_id leader() const noexcept { return leader_; }
+  /// The epoch of the last leader that this node has heard of.
   [[nodiscard]] epoch_t epoch() const noexcept { return epoch_; }
   /// The epoch of the leader that issued members(), or 0 if no leader did. Never decreases.
   [[nodiscard]] epoch_t list_epoch() const noexcept { return list_epoch_; }

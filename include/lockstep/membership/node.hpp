@@ -1,19 +1,4 @@
-// [building material] node: a member of a cluster that nodes join and leave while it runs. Runs the membership core
-// over a mesh, gives the mesh the addresses to connect to, and gives the elector its voters. membership/core.hpp has
-// the guarantees.
-//
-//   membership::node_options options;
-//   options.where = {"10.0.0.2", 5001};                     // where the others reach this node
-//   options.seeds = {{"10.0.0.1", 5001}, {"10.0.0.3", 5001}};
-//   membership::node node(env, options, mesh, *elector);
-//   ... a server that serves the mesh ...
-//   group.spawn(elector->run());
-//   group.spawn(node.run());
-//   const error_code refused = co_await node.joined();
-//   co_await node.leave();                                   // for good; a node that only stops stays a member
-//
-// With the majority gate the voters stay those of elector_options, because a list that changes without consensus cannot
-// define a majority. The membership then supplies only their addresses and the nodes that follow without a vote.
+// A member of a cluster that nodes join and leave while it runs.
 #pragma once
 
 #include "lockstep/async/task_group.hpp"
@@ -33,8 +18,9 @@
 
 namespace lockstep::membership {
 
+/// This node's address, the seeds that it asks, and the rules by which others may join.
 struct node_options {
-  // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
+  /// Sets the defaults. The struct is no aggregate, because g++ 12 destroys those twice in expressions with co_await.
   node_options() {}
 
   address where;               ///< where the other nodes reach this one
@@ -57,13 +43,33 @@ struct node_options {
   std::function<void(const message& of)> on_sent;
 };
 
-/// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
+/// A member of a cluster that nodes join and leave while it runs. It runs membership::core, which has the guarantees,
+/// over a mesh. It gives the mesh the addresses to connect to, and gives the elector its voters.
+///
+/// @code
+///   membership::node_options options;
+///   options.where = {"10.0.0.2", 5001};                     // where the others reach this node
+///   options.seeds = {{"10.0.0.1", 5001}, {"10.0.0.3", 5001}};
+///   membership::node node(env, options, mesh, *elector);
+///   ... a server that serves the mesh ...
+///   group.spawn(elector->run());
+///   group.spawn(node.run());
+///   const error_code refused = co_await node.joined();
+///   co_await node.leave();                                   // for good; a node that only stops stays a member
+/// @endcode
+///
+/// With the majority gate the voters stay those of elector_options, because a list that changes without consensus
+/// cannot define a majority. The membership then supplies only their addresses and the nodes that follow without a
+/// vote.
+///
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_node : lockstep::detail::core_host<effects> {
  public:
   using mesh_type = basic_mesh<Env>;
   using elector_type = election::basic_elector<Env>;
 
+  /// Registers the node's handlers with the mesh.
   /// @param mesh, elector  outlive the node; the elector was opened before, and the mesh has no connection yet.
   basic_node(Env& env, node_options options, mesh_type& mesh, elector_type& elector);
   basic_node(const basic_node&) = delete;
@@ -71,9 +77,8 @@ class basic_node : lockstep::detail::core_host<effects> {
   virtual ~basic_node() = default;
 
   /// Joins, and takes part until close(), or until this node has left. Call it once.
-  /// @throws system_error when this node is refused; the text names the member and the reason: wrong_cluster;
-  /// wrong_node:
-  ///   another node uses its id, or it is not admitted; see why_refused().
+  /// @throws system_error when this node is refused. The text names the member and the reason. The code is
+  ///   wrong_cluster, or wrong_node if another node uses its id or it is not admitted; see why_refused().
   /// Cancellation: the node stops taking part, and this returns.
   awaitable<void> run();
 
@@ -91,10 +96,13 @@ class basic_node : lockstep::detail::core_host<effects> {
   /// Stops taking part; this node stays a member. Idempotent. Cancellation: not honoured.
   awaitable<void> close();
 
+  /// The members in ascending order of id. The list includes this node even before it has joined.
   [[nodiscard]] const std::vector<member>& members() const noexcept { return core_.members(); }
+  /// How far this node is with joining or leaving.
   [[nodiscard]] membership::state state() const noexcept { return core_.state(); }
   /// Another member's refusal. Empty if there was none, or if the handshake was refused.
   [[nodiscard]] const std::optional<refused_join>& why_refused() const noexcept { return why_refused_; }
+  /// The pure core, for inspection.
   [[nodiscard]] const membership::core& core() const noexcept { return core_; }
 
  private:

@@ -1,4 +1,4 @@
-// [building material] Changes of a configuration, by single steps and by joint consensus.
+// Changes of a configuration, by single steps and by joint consensus.
 //
 //   simple_change   at most one voter differs, so that each old majority shares a node with each new one
 //   enter_joint     any number: the old voters stay as the outgoing half, and decide together with the new ones
@@ -34,6 +34,7 @@
 
 namespace lockstep::replicated {
 
+/// The role that a change gives a node, or its removal.
 enum class change_type : std::uint8_t { add_voter = 1, add_learner = 2, add_witness = 3, remove = 4 };
 
 /// A change of one node. Adding a member in another role promotes or demotes it; adding it in its current role can
@@ -55,6 +56,7 @@ enum class transition : std::uint8_t {
   joint_explicit = 2,    ///< the joint configuration stays until leave_joint() is requested
 };
 
+/// Changes that take effect together, in one new configuration.
 struct change_list {
   transition how = transition::simple;
   std::vector<change> changes;  ///< applied in order; the last change of a node wins
@@ -62,6 +64,7 @@ struct change_list {
   friend bool operator==(const change_list&, const change_list&) = default;
 };
 
+/// Why a change of members is refused.
 enum class change_error : std::uint8_t {
   none,
   already_joint,       ///< the joint configuration must be left first
@@ -82,34 +85,41 @@ enum class change_error : std::uint8_t {
 /// Returns `error` as a sentence.
 std::string_view describe(change_error error) noexcept;
 
+/// The configuration after a change, or the reason why the change is invalid.
 struct change_result {
   change_error error = change_error::none;
   configuration config;  ///< valid if there is no error
 
+  /// True if the change is valid.
   explicit operator bool() const noexcept { return error == change_error::none; }
 };
 
-/// The three operations. `now` must satisfy the invariants, and the result does too.
-change_result simple_change(const configuration& now, changes_view changes);
-change_result enter_joint(const configuration& now, changes_view changes, bool auto_leave);
-change_result leave_joint(const configuration& now);
+/// Applies changes after which at most one voter differs. `current` must satisfy the invariants, and the result does
+/// too.
+change_result simple_change(const configuration& current, changes_view changes);
+/// Applies any number of changes, and keeps the old voters as the outgoing half. The invariants hold as in
+/// simple_change().
+change_result enter_joint(const configuration& current, changes_view changes, bool auto_leave);
+/// Drops the outgoing half, and makes its demoted voters learners. The invariants hold as in simple_change().
+change_result leave_joint(const configuration& current);
 
 /// Applies `list` with the transition that it names.
-change_result apply(const configuration& now, const change_list& list);
+change_result apply(const configuration& current, const change_list& list);
 
-/// Returns the change that gives a member a new address and keeps its role. @pre now.is_member(who)
-change moved_to(const configuration& now, node_id who, std::string address);
+/// Returns the change that gives a member a new address and keeps its role. @pre current.is_member(id)
+change moved_to(const configuration& current, node_id id, std::string address);
 
-/// Returns joint_auto_leave if `changes` affect several voters, and simple otherwise. @pre `now` is not joint.
-transition needed_transition(const configuration& now, changes_view changes);
+/// Returns joint_auto_leave if `changes` affect several voters, and simple otherwise. @pre `current` is not joint.
+transition needed_transition(const configuration& current, changes_view changes);
 
 inline constexpr std::size_t max_changes = 1024;
 
-/// Appends `list` to `to`. It has at most max_changes changes, and no address is longer than max_address_bytes.
-void encode_changes(byte_buffer& to, const change_list& list);
+/// Appends `list` to `buffer`. It has at most max_changes changes, and no address is longer than max_address_bytes.
+void encode_changes(byte_buffer& buffer, const change_list& list);
 
-/// @return nothing when `from` is not exactly what encode_changes() appends for some list.
-std::optional<change_list> decode_changes(bytes_view from);
+/// Decodes a list of changes from untrusted bytes.
+/// @return nothing when `bytes` is not exactly what encode_changes() appends for some list.
+std::optional<change_list> decode_changes(bytes_view bytes);
 
 }  // namespace lockstep::replicated
 

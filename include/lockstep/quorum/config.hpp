@@ -1,5 +1,4 @@
-// [building material] configuration: a group's members and their roles, and their encoding in log records and
-// snapshots.
+// configuration: a group's members and their roles, and their encoding in log records and snapshots.
 //
 // Little-endian. A configuration has one encoding only, so that equal ones can be compared by their bytes:
 //
@@ -38,7 +37,7 @@ namespace lockstep::replicated {
 inline constexpr std::size_t max_set_size = 255;
 inline constexpr std::size_t max_address_bytes = 255;
 
-/// Plain data; broken_invariant() validates it.
+/// A group's members, with their roles and addresses. Plain data; broken_invariant() validates it.
 struct configuration {
   joint voters;             ///< an outgoing half exists while the configuration is joint
   id_set learners;          ///< get the log, and have no vote
@@ -47,7 +46,9 @@ struct configuration {
   bool auto_leave = false;  ///< the leader leaves the joint configuration by itself, as soon as it is committed
   std::map<node_id, std::string> addresses;  ///< the members' addresses, where known
 
+  /// Whether decisions need a majority of the old voters as well as one of the new.
   [[nodiscard]] bool is_joint() const noexcept { return !voters.outgoing.empty(); }
+  /// Whether `id` is a learner, or a voter of either half.
   [[nodiscard]] bool is_member(node_id id) const noexcept { return voters.contains(id) || learners.contains(id); }
 
   /// Calls `visit` once for each member.
@@ -71,11 +72,12 @@ std::string list_of(const configuration& config);
 inline constexpr std::size_t max_configuration_bytes =
     8 + 5 * max_set_size * sizeof(node_id) + 3 * max_set_size * (sizeof(node_id) + 1 + max_address_bytes);
 
-/// Appends `config`, whose invariants hold, to `to`.
-void encode_configuration(byte_buffer& to, const configuration& config);
+/// Appends `config`, whose invariants hold, to `buffer`.
+void encode_configuration(byte_buffer& buffer, const configuration& config);
 
-/// @return nothing when `from` is not exactly what encode_configuration() appends for some configuration.
-std::optional<configuration> decode_configuration(bytes_view from);
+/// Decodes a configuration from untrusted bytes.
+/// @return nothing when `bytes` is not exactly what encode_configuration() appends for some configuration.
+std::optional<configuration> decode_configuration(bytes_view bytes);
 
 }  // namespace lockstep::replicated
 

@@ -1,4 +1,4 @@
-// [building material] Quorums: compute the commit index and the result of a vote from the state of each voter.
+// Quorums: compute the commit index and the result of a vote from the state of each voter.
 //
 // While the members change, a decision needs a majority of the old voters and one of the new ("joint consensus":
 // Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", section 6).
@@ -24,6 +24,7 @@ namespace lockstep::quorums {
 /// Greater than the index of any record. An empty quorum has committed this index.
 inline constexpr index_t every_index = std::numeric_limits<index_t>::max();
 
+/// The outcome of a vote, as far as it is counted.
 enum class vote_result : std::uint8_t {
   pending,  ///< the missing votes decide
   lost,     ///< the missing votes cannot change the result
@@ -61,6 +62,7 @@ struct joint {
   majority incoming;  ///< the new voters
   majority outgoing;  ///< the old voters, which also decide until the joint configuration ends
 
+  /// Whether `id` votes in either half.
   [[nodiscard]] bool contains(node_id id) const noexcept { return incoming.contains(id) || outgoing.contains(id); }
 
   /// Calls `visit` once for each voter, even if it is in both halves.

@@ -1,13 +1,4 @@
-// client: a client of a Raft group. It applies each command exactly once, despite leader changes and lost connections.
-//
-// @code
-//   raft::client_options options;
-//   options.cluster = "orders";
-//   options.members = {address("10.0.0.1:7101"), address("10.0.0.2:7101"), address("10.0.0.3:7101")};
-//   raft::client client(env, options);
-//   const raft::group_answer done = co_await client.apply(command, 5s);
-//   if (done.ok()) use(done.result.view());
-// @endcode
+// A client of a Raft group.
 #pragma once
 
 #include "lockstep/raft/detail/backup.hpp"
@@ -15,10 +6,22 @@
 
 namespace lockstep::raft {
 
-/// A replicated::basic_group_client that can also take backups.
+/// A client of a Raft group. It applies each command exactly once, despite leader changes and lost connections.
+///
+/// @code
+///   raft::client_options options;
+///   options.cluster = "orders";
+///   options.members = {address("10.0.0.1:7101"), address("10.0.0.2:7101"), address("10.0.0.3:7101")};
+///   raft::client client(env, options);
+///   const raft::group_answer done = co_await client.apply(command, 5s);
+///   if (done.ok()) use(done.result.view());
+/// @endcode
+///
+/// replicated::basic_group_client has the calls and their limits. This class adds backups.
 template <environment Env>
 class basic_client : public basic_group_client<Env> {
  public:
+  /// Makes a client without waiting for a connection. The first command opens its session.
   /// @param env  must exist for as long as its executor runs.
   /// @throws invalid_argument: no member was given.
   basic_client(Env& env, client_options options) : basic_group_client<Env>(env, std::move(options)) {}

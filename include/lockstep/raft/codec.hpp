@@ -1,5 +1,4 @@
-// [building material] Encodes and decodes Raft's messages and the snapshot stream, without I/O. Each message is one
-// frame.
+// Encodes and decodes Raft's messages and the snapshot stream, without I/O. Each message is one frame.
 //
 // The frame's kind is the message_type. The payload consists of little-endian u64 words: the fields marked in the
 // type's row, in this order:
@@ -85,13 +84,16 @@ constexpr std::uint64_t process_features(std::uint64_t random) noexcept {
   constexpr std::uint64_t knows_groups = 0x47524f55;  // "GROU"
   return knows_groups << 32 | (random & 0xffffffff);
 }
+/// Whether a handshake's `features` carry the mark of process_features().
 constexpr bool knows_groups(std::uint64_t features) noexcept { return features >> 32 == process_features(0) >> 32; }
 
 /// A small array of encoded words, which a sender gathers with the bytes that follow.
 class encoded_words {
  public:
+  /// The words added so far. The view points into this object.
   [[nodiscard]] bytes_view view() const noexcept { return {bytes_.data(), size_}; }
 
+  /// Appends a word in little-endian order. There is room for nine.
   encoded_words& add(std::uint64_t word) noexcept {
     assert(size_ + sizeof word <= bytes_.size());
     store_le(bytes_.data() + size_, word);
@@ -109,14 +111,15 @@ constexpr std::uint8_t frame_flags_of(message_type type) noexcept {
   return type == message_type::append ? frame_flag::self_checked : frame_flag::none;
 }
 
-/// Encodes `of` without its records. The whole payload is `{encode_message(of).view(), of.records.bytes()}`.
-/// @param of  any type but snapshot_offer.
-encoded_words encode_message(const message& of) noexcept;
+/// Encodes `value` without its records. The whole payload is `{encode_message(value).view(), value.records.bytes()}`.
+/// @param value  any type but snapshot_offer.
+encoded_words encode_message(const message& value) noexcept;
 
+/// Decodes any message but a snapshot_offer, without copying its records.
 /// @param owner  keeps the payload in memory; the message's records share it.
 /// @return nothing for a malformed payload or another kind of frame. Verifies the records' headers, and that their
 ///   indexes follow `at`.
-std::optional<message> decode_message(const frame_view& from, std::shared_ptr<const void> owner = {});
+std::optional<message> decode_message(const frame_view& frame, std::shared_ptr<const void> owner = {});
 
 /// A leader's snapshot, as it is offered to a follower.
 struct snapshot_offer {
@@ -126,18 +129,23 @@ struct snapshot_offer {
   std::uint64_t checksum = 0;  ///< of the file
 };
 
-/// Appends the payload of `offer` to `to`. Its configuration must be valid.
-void encode_snapshot_offer(byte_buffer& to, const snapshot_offer& offer);
-std::optional<snapshot_offer> decode_snapshot_offer(const frame_view& from);
+/// Appends the payload of `offer` to `buffer`. Its configuration must be valid.
+void encode_snapshot_offer(byte_buffer& buffer, const snapshot_offer& offer);
+/// Returns nothing if the frame is malformed or of another kind.
+std::optional<snapshot_offer> decode_snapshot_offer(const frame_view& frame);
 
+/// A follower's answer to an offer: the offset from which it needs the snapshot's file.
 struct snapshot_accepted {
   std::uint64_t checksum = 0;
   std::uint64_t offset = 0;
 
+  /// Encodes the whole payload of the frame.
   [[nodiscard]] encoded_words encode() const noexcept { return encoded_words().add(checksum).add(offset); }
-  static std::optional<snapshot_accepted> decode(const frame_view& from) noexcept;
+  /// Returns nothing if the frame is malformed or of another kind.
+  static std::optional<snapshot_accepted> decode(const frame_view& frame) noexcept;
 };
 
+/// A piece of a snapshot's file. `checksum` names the snapshot.
 struct snapshot_chunk {
   static constexpr std::uint8_t frame_flags = frame_flag::self_checked;
 
@@ -145,26 +153,35 @@ struct snapshot_chunk {
   std::uint64_t offset = 0;
   bytes_view bytes;  ///< sent after the result of encode(); decode() returns a view into the frame
 
+  /// Encodes the part of the payload before `bytes`, with a check of its own.
   [[nodiscard]] encoded_words encode() const noexcept;
-  static std::optional<snapshot_chunk> decode(const frame_view& from) noexcept;
+  /// Returns nothing if the frame is malformed or of another kind.
+  static std::optional<snapshot_chunk> decode(const frame_view& frame) noexcept;
 };
 
+/// A follower's report that the snapshot with this checksum is verified and durable.
 struct snapshot_done {
   std::uint64_t checksum = 0;
 
+  /// Encodes the whole payload of the frame.
   [[nodiscard]] encoded_words encode() const noexcept { return encoded_words().add(checksum); }
-  static std::optional<snapshot_done> decode(const frame_view& from) noexcept;
+  /// Returns nothing if the frame is malformed or of another kind.
+  static std::optional<snapshot_done> decode(const frame_view& frame) noexcept;
 };
 
+/// Ends the transfer of a snapshot with a reason. Either side may send it.
 struct snapshot_refused {
   std::uint64_t checksum = 0;
   std::uint64_t code = 0;  ///< a lockstep::errc; 0 when it was an error of another kind
   std::string_view why;    ///< sent after the result of encode(); decode() returns a view into the frame
 
+  /// Encodes the part of the payload before `why`.
   [[nodiscard]] encoded_words encode() const noexcept { return encoded_words().add(checksum).add(code); }
-  static std::optional<snapshot_refused> decode(const frame_view& from) noexcept;
+  /// Returns nothing if the frame is malformed or of another kind.
+  static std::optional<snapshot_refused> decode(const frame_view& frame) noexcept;
 };
 
+/// Names the sender's group. A member sends it before any other message, and again when the group changes.
 struct group_notice {
   static constexpr std::uint8_t kind = 36;
 
@@ -173,10 +190,13 @@ struct group_notice {
   index_t removed = 0;     ///< the index of a committed configuration that excludes the receiver, or 0
   std::string_view why;    ///< sent after the result of encode(); decode() returns a view into the frame
 
+  /// Encodes the part of the payload before `why`.
   [[nodiscard]] encoded_words encode() const noexcept { return encoded_words().add(group).add(code).add(removed); }
-  static std::optional<group_notice> decode(const frame_view& from) noexcept;
+  /// Returns nothing if the frame is malformed or of another kind.
+  static std::optional<group_notice> decode(const frame_view& frame) noexcept;
 };
 
+/// A request for copies of damaged records or of a piece of a snapshot, or the reply to one.
 struct records_frame {
   static constexpr std::uint8_t request = 37;
   static constexpr std::uint8_t reply = 38;
@@ -184,16 +204,20 @@ struct records_frame {
   static constexpr std::uint8_t piece_request = 39;
   static constexpr std::uint8_t piece_reply = 40;
 
+  /// Whether `kind` is one of this struct's four frame kinds.
   static constexpr bool has_kind(std::uint8_t kind) noexcept { return kind >= request && kind <= piece_reply; }
+  /// Whether a frame of this kind asks for a copy, and so carries no data.
   static constexpr bool is_request(std::uint8_t kind) noexcept { return kind == request || kind == piece_request; }
 
   position before;
   bytes_view records;  ///< sent after the result of encode(); decode() returns an unverified view into the frame
 
+  /// Encodes the part of the payload before `records`.
   [[nodiscard]] encoded_words encode() const noexcept {
     return encoded_words().add(before.epoch).add(before.index).add(before.chain);
   }
-  static std::optional<records_frame> decode(const frame_view& from) noexcept;
+  /// Returns nothing if the frame is malformed or of another kind.
+  static std::optional<records_frame> decode(const frame_view& frame) noexcept;
 };
 
 // --- implementation
@@ -311,17 +335,17 @@ inline bool is_frame(const frame_view& from, snapshot_frame kind, std::uint8_t f
 
 }  // namespace detail
 
-inline encoded_words encode_message(const message& of) noexcept {
-  assert(of.type != message_type::snapshot_offer);
-  return detail::encode_fields(*detail::fields_of(of.type), of);
+inline encoded_words encode_message(const message& value) noexcept {
+  assert(value.type != message_type::snapshot_offer);
+  return detail::encode_fields(*detail::fields_of(value.type), value);
 }
 
-inline std::optional<message> decode_message(const frame_view& from, std::shared_ptr<const void> owner) {
-  const auto type = static_cast<message_type>(from.kind);
+inline std::optional<message> decode_message(const frame_view& frame, std::shared_ptr<const void> owner) {
+  const auto type = static_cast<message_type>(frame.kind);
   const auto has = detail::fields_of(type);
   if (!has || type == message_type::snapshot_offer) return std::nullopt;
-  if (!detail::is_frame(from, from.kind, frame_flags_of(type))) return std::nullopt;
-  bytes_view rest = from.payload;
+  if (!detail::is_frame(frame, frame.kind, frame_flags_of(type))) return std::nullopt;
+  bytes_view rest = frame.payload;
   std::optional<message> of = detail::take_fields(type, *has, rest);
   if (!of || rest.empty()) return of;
   if (!has->records) return std::nullopt;
@@ -332,18 +356,18 @@ inline std::optional<message> decode_message(const frame_view& from, std::shared
   return of;
 }
 
-inline void encode_snapshot_offer(byte_buffer& to, const snapshot_offer& offer) {
+inline void encode_snapshot_offer(byte_buffer& buffer, const snapshot_offer& offer) {
   assert(offer.announced.type == message_type::snapshot_offer);
   encoded_words fixed = detail::encode_fields(*detail::fields_of(offer.announced.type), offer.announced);
   fixed.add(offer.bytes).add(offer.checksum);
-  to.append(fixed.view());
-  encode_configuration(to, offer.config);
+  buffer.append(fixed.view());
+  encode_configuration(buffer, offer.config);
 }
 
-inline std::optional<snapshot_offer> decode_snapshot_offer(const frame_view& from) {
+inline std::optional<snapshot_offer> decode_snapshot_offer(const frame_view& frame) {
   constexpr auto type = message_type::snapshot_offer;
-  if (!detail::is_frame(from, static_cast<std::uint8_t>(type), frame_flags_of(type))) return std::nullopt;
-  bytes_view rest = from.payload;
+  if (!detail::is_frame(frame, static_cast<std::uint8_t>(type), frame_flags_of(type))) return std::nullopt;
+  bytes_view rest = frame.payload;
   std::optional<message> announced = detail::take_fields(type, *detail::fields_of(type), rest);
   snapshot_offer offer;
   if (!announced || announced->at.index == 0) return std::nullopt;
@@ -355,10 +379,10 @@ inline std::optional<snapshot_offer> decode_snapshot_offer(const frame_view& fro
   return offer;
 }
 
-inline std::optional<snapshot_accepted> snapshot_accepted::decode(const frame_view& from) noexcept {
-  bytes_view rest = from.payload;
+inline std::optional<snapshot_accepted> snapshot_accepted::decode(const frame_view& frame) noexcept {
+  bytes_view rest = frame.payload;
   snapshot_accepted result;
-  const bool good = detail::is_frame(from, snapshot_frame::accepted) && detail::take_word(rest, result.checksum) &&
+  const bool good = detail::is_frame(frame, snapshot_frame::accepted) && detail::take_word(rest, result.checksum) &&
                     detail::take_word(rest, result.offset) && rest.empty();
   return good ? std::optional(result) : std::nullopt;
 }
@@ -369,40 +393,40 @@ inline encoded_words snapshot_chunk::encode() const noexcept {
   return to.add(xxh3_64(to.view()));
 }
 
-inline std::optional<snapshot_chunk> snapshot_chunk::decode(const frame_view& from) noexcept {
-  bytes_view rest = from.payload;
+inline std::optional<snapshot_chunk> snapshot_chunk::decode(const frame_view& frame) noexcept {
+  bytes_view rest = frame.payload;
   snapshot_chunk result;
-  const bool good = detail::is_frame(from, snapshot_frame::chunk, frame_flags) &&
+  const bool good = detail::is_frame(frame, snapshot_frame::chunk, frame_flags) &&
                     detail::take_word(rest, result.checksum) && detail::take_word(rest, result.offset) &&
-                    detail::take_check(from.payload.data(), rest) && !rest.empty();
+                    detail::take_check(frame.payload.data(), rest) && !rest.empty();
   if (!good) return std::nullopt;
   result.bytes = rest;
   return result;
 }
 
-inline std::optional<snapshot_done> snapshot_done::decode(const frame_view& from) noexcept {
-  bytes_view rest = from.payload;
+inline std::optional<snapshot_done> snapshot_done::decode(const frame_view& frame) noexcept {
+  bytes_view rest = frame.payload;
   snapshot_done result;
   const bool good =
-      detail::is_frame(from, snapshot_frame::done) && detail::take_word(rest, result.checksum) && rest.empty();
+      detail::is_frame(frame, snapshot_frame::done) && detail::take_word(rest, result.checksum) && rest.empty();
   return good ? std::optional(result) : std::nullopt;
 }
 
-inline std::optional<snapshot_refused> snapshot_refused::decode(const frame_view& from) noexcept {
-  bytes_view rest = from.payload;
+inline std::optional<snapshot_refused> snapshot_refused::decode(const frame_view& frame) noexcept {
+  bytes_view rest = frame.payload;
   snapshot_refused result;
-  const bool good = detail::is_frame(from, snapshot_frame::refused) && detail::take_word(rest, result.checksum) &&
+  const bool good = detail::is_frame(frame, snapshot_frame::refused) && detail::take_word(rest, result.checksum) &&
                     detail::take_word(rest, result.code);
   if (!good) return std::nullopt;
   result.why = as_text(rest);
   return result;
 }
 
-inline std::optional<group_notice> group_notice::decode(const frame_view& from) noexcept {
-  bytes_view rest = from.payload;
+inline std::optional<group_notice> group_notice::decode(const frame_view& frame) noexcept {
+  bytes_view rest = frame.payload;
   group_notice result;
   std::uint64_t group = 0;
-  const bool good = detail::is_frame(from, kind, frame_flag::none) && detail::take_word(rest, group) &&
+  const bool good = detail::is_frame(frame, kind, frame_flag::none) && detail::take_word(rest, group) &&
                     detail::take_word(rest, result.code) && detail::take_word(rest, result.removed) &&
                     group <= ~group_id{0};
   if (!good) return std::nullopt;
@@ -411,14 +435,14 @@ inline std::optional<group_notice> group_notice::decode(const frame_view& from) 
   return result;
 }
 
-inline std::optional<records_frame> records_frame::decode(const frame_view& from) noexcept {
+inline std::optional<records_frame> records_frame::decode(const frame_view& frame) noexcept {
   records_frame result;
-  result.records = from.payload;
-  const bool good = has_kind(from.kind) && detail::is_frame(from, from.kind, frame_flag::none) &&
+  result.records = frame.payload;
+  const bool good = has_kind(frame.kind) && detail::is_frame(frame, frame.kind, frame_flag::none) &&
                     detail::take_word(result.records, result.before.epoch) &&
                     detail::take_word(result.records, result.before.index) &&
                     detail::take_word(result.records, result.before.chain) &&
-                    (!is_request(from.kind) || result.records.empty());
+                    (!is_request(frame.kind) || result.records.empty());
   return good ? std::optional(result) : std::nullopt;
 }
 

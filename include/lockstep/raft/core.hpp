@@ -1,20 +1,4 @@
-// [building material] core: one node's part in a Raft group, as a pure state machine: no I/O, no clock, no suspension.
-//
-//   raft::core<log_type> core(options, log, stored, now);
-// a message arrived
-// core.deadline() has passed
-// a client wants to write
-// log.acked() has advanced
-//
-// Every input returns its effects. The driver performs them in the order in which `effects` lists them, and finishes
-// before the next input, so that the log always matches the core's view of it. The driver also ships the records:
-// whenever a follower's channel has room, it asks next_append() what to send.
-//
-// The algorithm is Raft (Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", called the paper
-// here, and Ongaro, "Consensus: Bridging Theory and Practice", the dissertation) with pre-vote (dissertation, 9.6),
-// leader stickiness and check-quorum (6.2, 9.6), leadership transfer (3.10), ReadIndex and leases (6.4), learners and
-// joint configurations that take effect when they are appended (4.1, 4.3), and a leader that writes to its own disk in
-// parallel with its followers (10.2.1).
+// Raft as a pure state machine.
 //
 // To follow a proposal, read detail/core/replication.hpp. tests/traces/ shows the messages of typical scenarios.
 #pragma once
@@ -45,11 +29,33 @@ namespace lockstep::raft {
 
 using lockstep::core_log;
 
-/// See the top of this file. Thread safety: none.
+/// One node's part in a Raft group. It is a pure state machine without I/O, clock or suspension. raft::basic_node runs
+/// it on a log and a network.
+///
+/// @code
+///   raft::core<log_type> core(options, log, stored, now);
+/// a message arrived
+/// core.deadline() has passed
+/// a client wants to write
+/// log.acked() has advanced
+/// @endcode
+///
+/// Every input returns its effects. The driver performs them in the order in which `effects` lists them, and finishes
+/// before the next input, so that the log always matches the core's view of it. The driver also ships the records:
+/// whenever a follower's channel has room, it asks next_append() what to send.
+///
+/// The algorithm is Raft (Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", called the paper
+/// here, and Ongaro, "Consensus: Bridging Theory and Practice", the dissertation) with pre-vote (dissertation, 9.6),
+/// leader stickiness and check-quorum (6.2, 9.6), leadership transfer (3.10), ReadIndex and leases (6.4), learners and
+/// joint configurations that take effect when they are appended (4.1, 4.3), and a leader that writes to its own disk in
+/// parallel with its followers (10.2.1).
+///
+/// Thread safety: none.
 template <core_log Log>
 class core {
  public:
-  /// `log` must outlive the core. Records after stored.commit may be truncated.
+  /// Starts as a follower from the stored state. `log` must outlive the core. Records after stored.commit may be
+  /// truncated.
   core(const core_options& options, Log& log, stored_state stored, instant now);
   core(const core&) = delete;
   core& operator=(const core&) = delete;
@@ -58,8 +64,8 @@ class core {
 
   /// Advances the time. Call it at deadline(); extra calls are harmless.
   const effects& tick(instant now);
-  /// Handles a message from a member or a future member. `in.to` must be this node.
-  const effects& receive(const message& in, instant now);
+  /// Handles a message from a member or a future member. `incoming.to` must be this node.
+  const effects& receive(const message& incoming, instant now);
   /// Reports that log.acked() may have advanced.
   const effects& persisted(instant now);
 
@@ -72,21 +78,21 @@ class core {
   /// @param changes  applied to members().
   /// @param ec  as for propose(). Also overloaded if the previous change is uncommitted, and wrong_node if the leader
   ///   would become a witness: it may have the only copy of some records.
-  /// @param why  set if the change itself is invalid; the call then has no effect.
-  const effects& change_members(const change_list& changes, error_code& ec, change_error& why);
+  /// @param reason  set if the change itself is invalid; the call then has no effect.
+  const effects& change_members(const change_list& changes, error_code& ec, change_error& reason);
   /// Leaves a joint configuration that does not end automatically.
-  const effects& leave_joint(error_code& ec, change_error& why);
+  const effects& leave_joint(error_code& ec, change_error& reason);
 
   /// Requests a read index. The answer appears in effects.reads, now or later, under `id`, which must be unique among
   /// this node's pending reads. A follower asks its leader. Sets `ec` to not_leader if no leader is known.
   const effects& read(std::uint64_t id, instant now, error_code& ec);
 
-  /// Transfers leadership to `to` as soon as it has caught up, or gives up after an election timeout. Sets `ec` to
-  /// not_leader, or to wrong_node if `to` is not a voter that can lead.
-  const effects& transfer(node_id to, instant now, error_code& ec);
+  /// Transfers leadership to `peer_id` as soon as it has caught up, or gives up after an election timeout. Sets `ec` to
+  /// not_leader, or to wrong_node if `peer_id` is not a voter that can lead.
+  const effects& transfer(node_id peer_id, instant now, error_code& ec);
 
   /// Steps down because the log failed to append the records of the last effects.
-  const effects& resign(std::string why);
+  const effects& resign(std::string reason);
 
   /// From now on, behaves as if core_options::must_refill were the greatest index_t.
   const effects& await_refill(instant now);
@@ -96,12 +102,12 @@ class core {
   /// Reports an appended epoch_record that names the group. This input has no effects.
   void adopt_group(index_t index, group_id id);
 
-  /// Reports that an offered snapshot has replaced the log, which now begins at `at`. `config` was in force there, and
-  /// `group` is the identity in the snapshot, or 0. Requires that needs_snapshot(at) held.
-  const effects& installed(const position& at, configuration config, instant now, group_id group = 0);
+  /// Reports that an offered snapshot has replaced the log, which now begins at `last`. `config` was in force there,
+  /// and `group` is the identity in the snapshot, or 0. Requires that needs_snapshot(at) held.
+  const effects& installed(const position& last, configuration config, instant now, group_id group = 0);
   /// The driver must check this before it replaces the log: during the transfer, this node may have received and
   /// acknowledged later records.
-  [[nodiscard]] bool needs_snapshot(const position& at);
+  [[nodiscard]] bool needs_snapshot(const position& last);
 
   /// Reports that the connection to `other` is lost, with all messages in flight. A follower that loses its leader
   /// refuses its forwarded reads, because an answer may be lost or belong to a request from before a crash. If the
@@ -111,9 +117,9 @@ class core {
   /// soon, and the pre-vote protects a leader that the others still hear. With leases it waits for the timeout.
   const effects& refused_by(node_id other, instant now);
 
-  /// Reports that a long message to or from `other` made progress at `at`. Heartbeats may wait behind it, so it counts
-  /// as contact between a leader and its follower. It confirms no read and no lease. This input has no effects.
-  void note_transfer(node_id other, instant at);
+  /// Reports that a long message to or from `other` made progress at `moment`. Heartbeats may wait behind it, so it
+  /// counts as contact between a leader and its follower. It confirms no read and no lease. This input has no effects.
+  void note_transfer(node_id other, instant moment);
   /// Reports that this node could not listen for this long, which is not the others' silence. It has no effects.
   void note_absence(instant length);
   /// Adds to the silence after which this node gives up its leader or its quorum. Leases stay as short as they are.
@@ -121,25 +127,33 @@ class core {
 
   // --- shipping: a leader's driver calls these for each other member
 
-  [[nodiscard]] append_plan next_append(node_id to);
+  /// Decides what to send to that member now. It changes nothing: report the message with sent() or snapshot_sent().
+  [[nodiscard]] append_plan next_append(node_id peer_id);
   /// Reports a sent append of size `bytes` that ends at `last`. For an empty append, `last` is plan.next - 1.
-  void sent(node_id to, index_t last, std::uint64_t bytes, const append_plan& plan);
+  void sent(node_id peer_id, index_t last, std::uint64_t bytes, const append_plan& plan);
   /// Reports that a snapshot up to `index` is being sent. The follower's response or snapshot_failed() ends that state.
-  void snapshot_sent(node_id to, index_t index);
-  void snapshot_failed(node_id to);
+  void snapshot_sent(node_id peer_id, index_t index);
+  /// Reports that a snapshot did not arrive. The leader probes that follower again.
+  void snapshot_failed(node_id peer_id);
 
   // --- accessors
 
+  /// The role after the last input. A deposed leader keeps its role until it notices.
   [[nodiscard]] raft::role role() const noexcept;
+  /// The current term, which is durable once the last effects are performed.
   [[nodiscard]] term_t term() const noexcept { return hard_.term; }
+  /// The candidate that this node has voted for in term(), or 0.
   [[nodiscard]] node_id vote() const noexcept { return hard_.vote; }
+  /// This node's core_options::id.
   [[nodiscard]] node_id id() const noexcept { return options_.id; }
-  /// Returns 0 if no leader is known.
+  /// The leader as far as this node knows, or 0 if it knows none.
   [[nodiscard]] node_id leader() const noexcept;
+  /// The last index that this node knows to be committed. It never decreases.
   [[nodiscard]] index_t commit() const noexcept { return commit_; }
   /// The last index that may be applied: committed and locally durable, so that a crash leaves no state ahead of the
   /// log.
   [[nodiscard]] index_t applicable() const noexcept { return std::min(commit_, durable_); }
+  /// The newest configuration in the log. It is in force even before it is committed.
   [[nodiscard]] const configuration& members() const noexcept { return configurations_.back().config; }
   /// The configuration in force at `index`, which must not precede the last compacted record.
   [[nodiscard]] const configuration& members_at(index_t index) const;
@@ -147,14 +161,17 @@ class core {
   [[nodiscard]] index_t members_index() const noexcept { return configurations_.back().index; }
   /// The group's identity, or 0 if the log has none yet. A new leader may replace it until group_is_certain().
   [[nodiscard]] group_id group() const noexcept { return group_.id; }
+  /// Whether the record that names group() is committed.
   [[nodiscard]] bool group_is_certain() const noexcept { return group_.id != 0 && group_.index <= commit_; }
-  /// core_options::must_refill, or 0 once a leader has refilled this node. The driver should then store that.
+  /// core_options::must_refill, or 0 once a leader has repaired this node. The driver should then store that.
   [[nodiscard]] index_t must_refill() const noexcept { return must_refill_; }
   /// The time of the next tick(), or instant::max() if no timer is running.
   [[nodiscard]] instant deadline() const noexcept;
+  /// Copies the state for monitoring, which allocates.
   [[nodiscard]] core_status status() const;
   /// The leader's view of another member. Null if `id` is unknown or this node is not the leader.
   [[nodiscard]] const progress* progress_of(node_id id) const;
+  /// On a leader, the size of its own uncommitted records; see core_options::max_uncommitted_bytes.
   [[nodiscard]] std::uint64_t uncommitted_bytes() const noexcept { return uncommitted_.bytes(); }
   /// The human-readable reason why this node last campaigned or stepped down.
   [[nodiscard]] const std::string& last_change() const noexcept { return last_change_; }

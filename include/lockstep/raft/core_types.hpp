@@ -1,4 +1,4 @@
-// [building material] The options, the stored state, the effects and the status of raft/core.hpp. Plain data.
+// The options, the stored state, the effects and the status of raft/core.hpp. Plain data.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -24,6 +24,7 @@ using lockstep::instant;
 inline constexpr record_kind config_record = 2;   ///< the payload is a configuration
 inline constexpr record_kind witness_record = 3;  ///< replaces a record with a payload in a witness's log
 
+/// A node's part in its term. A pre_candidate asks whether it could win before it starts a new term.
 enum class role : std::uint8_t { follower, pre_candidate, candidate, leader };
 
 /// State that must be durable before the node sends a message that depends on it.
@@ -40,6 +41,7 @@ struct placed_configuration {
   configuration config;
 };
 
+/// One node's identity, and Raft's timeouts and limits.
 struct core_options {
   node_id id = 0;
   std::uint64_t seed = 0;  ///< randomizes election timeouts; must differ between nodes
@@ -75,7 +77,7 @@ struct core_options {
 
   /// A damaged log may lack records that this node has acknowledged. The node neither votes nor campaigns until its log
   /// reaches this index again, or has all that a leader may count on it for; see core::must_refill(). If the extent of
-  /// the loss is unknown, set it to the greatest index_t. (design: C6)
+  /// the loss is unknown, set it to the greatest index_t.
   index_t must_refill = 0;
 
   /// The identity that this node assigns if it is the group's first leader, see draw_group(); 0: none.
@@ -122,6 +124,7 @@ struct effects {
   std::string broken;   ///< if not empty: the group has violated a Raft invariant; the node must stop
   index_t apply = 0;    ///< last: apply the records up to this index, which is the core's applicable()
 
+  /// Empties all fields, and keeps the vectors' memory for the next input.
   void clear() {
     persist.reset();
     truncate.reset();
@@ -139,6 +142,7 @@ struct effects {
 
 /// Describes the next message for a follower.
 struct append_plan {
+  /// What the driver sends.
   enum class what : std::uint8_t {
     nothing,   ///< wait: the follower is up to date, or its window is full
     records,   ///< send as many of [next, last] as fit in a message, at least one

@@ -1,4 +1,4 @@
-// [building material] hard_state_file: a Raft node's term and vote, made durable before any message reveals them.
+// hard_state_file: a Raft node's term and vote, made durable before any message reveals them.
 //
 // storage/state_file.hpp has the contract, and storage/state_format.hpp the format.
 #pragma once
@@ -16,16 +16,19 @@
 
 namespace lockstep::raft {
 
+/// The layout of a Raft node's state file. The words are the term and the vote.
 template <>
 struct stored_hard_state<hard_state> {
   static constexpr std::uint64_t magic = 0x31545348'4b434f4c;  // "LOCKHST1"
   using words = std::array<std::uint64_t, 2>;
 
-  static words encode(const hard_state& of) noexcept { return {of.term, of.vote}; }
-  static hard_state decode(const words& from) noexcept { return {from[0], from[1]}; }
+  /// The words that the state file stores.
+  static words encode(const hard_state& value) noexcept { return {value.term, value.vote}; }
+  /// The inverse of encode().
+  static hard_state decode(const words& fields) noexcept { return {fields[0], fields[1]}; }
   /// The term never falls, and a vote never changes within its term.
-  static bool may_follow(const hard_state& next, const hard_state& now) noexcept {
-    return next.term > now.term || (next.term == now.term && (now.vote == 0 || next.vote == now.vote));
+  static bool may_follow(const hard_state& next, const hard_state& current) noexcept {
+    return next.term > current.term || (next.term == current.term && (current.vote == 0 || next.vote == current.vote));
   }
 };
 
@@ -43,6 +46,7 @@ using node_storage::state_format::version;
 
 inline constexpr std::size_t copy_used = end_offset<hard_state>;
 
+/// Writes one slot of the file into `page`; see storage/state_format.hpp.
 template <class State = hard_state>
 void encode_slot(mutable_bytes page, std::uint64_t sequence, const State& state,
                  const node_identity& identity) noexcept {

@@ -1,4 +1,4 @@
-// [building material] The settings and the status of a host of many Raft groups. See raft/host.hpp.
+// The settings and the status of a host of many Raft groups. See raft/host.hpp.
 #pragma once
 
 #include "lockstep/base/address.hpp"
@@ -21,12 +21,14 @@ inline constexpr const char* host_purpose = "raft.groups";
 /// What a hosted group stores as the address of each member: every founder must write the same first record.
 inline constexpr const char* hosted_address = "host";
 
-/// The name of a group, and its folder in the host's directory.
-inline std::string hosted_cluster(const std::string& of_hosts, group_number group) {
-  return of_hosts + "/" + std::to_string(group);
+/// The cluster name of a hosted group, such as "orders/17".
+inline std::string hosted_cluster(const std::string& host_cluster, group_number group) {
+  return host_cluster + "/" + std::to_string(group);
 }
+/// A group's folder in the host's directory, such as "group-17".
 inline std::string hosted_folder(group_number group) { return "group-" + std::to_string(group); }
 
+/// This machine's identity, the addresses of the others, and the settings that all of its groups share.
 struct host_options {
   /// Makes a group small while it is idle. A few busy groups are faster with the sizes of a plain node_options.
   host_options() {

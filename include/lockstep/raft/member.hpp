@@ -1,16 +1,4 @@
-// member: a Raft node that serves clients. It adds sessions, rpc methods and forwarding to the leader.
-//
-// @code
-//   raft::node_options options;                       // as for raft/node.hpp
-//   const auto member = co_await raft::member<kv>::open(env, options, machine);
-//   group.spawn(serve(env, *member, address("0.0.0.0:7101")));
-//   ...
-//   const raft::group_answer done = co_await member->apply(command, 2s);   // on any member
-// @endcode
-//
-// Remote clients use raft/client.hpp. To serve their read(), the state machine provides `void read(bytes_view query,
-// byte_buffer& answer)`, which must not change the state. To serve their watch(), it has a change_feed
-// (state/change_feed.hpp).
+// A Raft node that serves clients.
 #pragma once
 
 #include "lockstep/raft/client.hpp"
@@ -25,13 +13,15 @@ namespace lockstep::raft {
 template <environment Env>
 class basic_member_base : public basic_serving_member<Env> {
  public:
-  /// As those of basic_node_base.
+  /// Takes a snapshot on this member, even if none is due; see basic_node_base::snapshot().
   awaitable<error_code> snapshot(duration limit) { return node_base().snapshot(limit); }
+  /// Compares this member's whole state with those of all others; see basic_node_base::check_state().
   awaitable<error_code> check_state(duration limit) { return node_base().check_state(limit); }
+  /// Copies the node's role, progress and trouble for monitoring, which allocates.
   [[nodiscard]] node_status status() const { return node_base().status(); }
 
  protected:
-  basic_member_base(Env& env, const member_options& with, std::unique_ptr<basic_node_base<Env>> unopened,
+  basic_member_base(Env& env, const member_options& serving, std::unique_ptr<basic_node_base<Env>> unopened,
                     const detail::machine_access& machine);
 
   [[nodiscard]] basic_node_base<Env>& node_base() const noexcept { return node_; }
@@ -56,7 +46,20 @@ inline std::function<void(const std::string&)> damage_events(std::function<void(
 
 }  // namespace detail
 
-/// See the top of this file; replicated::basic_serving_member has most of the functions.
+/// A Raft node that serves clients. It adds sessions, rpc methods and forwarding to the leader.
+/// replicated::basic_serving_member has most of the functions.
+///
+/// @code
+///   raft::node_options options;                       // as for raft::basic_node
+///   const auto member = co_await raft::member<kv>::open(env, options, machine);
+///   group.spawn(serve(env, *member, address("0.0.0.0:7101")));
+///   ...
+///   const raft::group_answer done = co_await member->apply(command, 2s);   // on any member
+/// @endcode
+///
+/// Remote clients use raft/client.hpp. To serve their read(), the state machine provides `void read(bytes_view query,
+/// byte_buffer& answer)`, which must not change the state. To serve their watch(), it has a change_feed
+/// (state/change_feed.hpp).
 template <environment Env, state_machine Machine>
 class basic_member : detail::member_sessions<Machine>, public basic_member_base<Env> {
  public:
@@ -65,9 +68,9 @@ class basic_member : detail::member_sessions<Machine>, public basic_member_base<
   /// Opens or creates the directory, with the errors and the cancellation of basic_node::open().
   /// @param env, machine  must outlive the member. The machine sees commands without their session header.
   static awaitable<std::unique_ptr<basic_member>> open(Env& env, node_options options, Machine& machine,
-                                                       member_options with = member_options()) {
-    if (!options.on_damage && with.on_event) options.on_damage = detail::damage_events(with.on_event);
-    std::unique_ptr<basic_member> made(new basic_member(env, std::move(options), machine, with));
+                                                       member_options serving = member_options()) {
+    if (!options.on_damage && serving.on_event) options.on_damage = detail::damage_events(serving.on_event);
+    std::unique_ptr<basic_member> made(new basic_member(env, std::move(options), machine, serving));
     co_await detail::open_node(made->node_base());
     co_return made;
   }
@@ -78,7 +81,9 @@ class basic_member : detail::member_sessions<Machine>, public basic_member_base<
     return this->watch_feed(std::move(topic));
   }
 
+  /// The Raft node underneath. Send commands through apply(), because the node's own proposals lack a session header.
   [[nodiscard]] node_type& node() noexcept { return static_cast<node_type&>(this->node_base()); }
+  /// The Raft node underneath, for inspection.
   [[nodiscard]] const node_type& node() const noexcept { return static_cast<const node_type&>(this->node_base()); }
   /// The number of open client sessions.
   [[nodiscard]] std::size_t sessions() const noexcept { return this->with_sessions.table().size(); }
@@ -98,11 +103,11 @@ using member = basic_member<real::env, Machine>;
 // --- implementation
 
 template <environment Env>
-basic_member_base<Env>::basic_member_base(Env& env, const member_options& with,
+basic_member_base<Env>::basic_member_base(Env& env, const member_options& serving,
                                           std::unique_ptr<basic_node_base<Env>> unopened,
                                           const detail::machine_access& machine)
     : basic_serving_member<Env>(
-          env, with, std::make_unique<detail::member_engine<Env>>(std::move(unopened), machine, with.on_event),
+          env, serving, std::make_unique<detail::member_engine<Env>>(std::move(unopened), machine, serving.on_event),
           machine),
       node_(static_cast<detail::member_engine<Env>&>(this->engine()).node()) {
   rpc_service& calls = this->service();

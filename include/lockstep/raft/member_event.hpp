@@ -1,4 +1,4 @@
-// [building material] A Raft member's metrics. Its events are in state/reports.hpp.
+// A Raft member's metrics. Its events are in state/reports.hpp.
 #pragma once
 
 #include "lockstep/env/vitals.hpp"

@@ -1,20 +1,4 @@
-// [building material] mesh_member: a Raft node without sessions, a mesh to the other members, and forwarding to the
-// leader.
-//
-// Use it for a state machine that detects repeated commands itself, for example by the sender's sequence numbers. The
-// log holds the commands as they were proposed. Other programs use raft/member.hpp.
-//
-// @code
-//   const auto member = co_await raft::mesh_member<chat>::open(env, options, machine);   // see raft/node.hpp
-//   member->on_request([&](bytes_view request, byte_buffer& reply, duration limit) -> awaitable<void> {
-//     reply = (co_await member->node().propose(request, limit)).result;
-//   });
-//   member->serve_on(server);                                                           // made with member->hello()
-//   group.spawn(member->run());
-//   const error_code failed = co_await member->ask_leader(request, reply, 2s);     // on any member
-// @endcode
-//
-// The mesh connects node_options::members. A program that changes the members also calls mesh().set_members().
+// A Raft node without sessions that forwards requests to its leader.
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
@@ -35,7 +19,23 @@
 
 namespace lockstep::raft {
 
-/// See the top of this file. Thread safety: none; use it on the environment's executor only.
+/// A Raft node without sessions, with a mesh to the other members and forwarding to the leader.
+///
+/// Use it for a state machine that detects repeated commands itself, for example by the sender's sequence numbers. The
+/// log holds the commands as they were proposed. Other programs use raft/member.hpp.
+///
+/// @code
+///   const auto member = co_await raft::mesh_member<chat>::open(env, options, machine);   // see raft/node.hpp
+///   member->on_request([&](bytes_view request, byte_buffer& reply, duration limit) -> awaitable<void> {
+///     reply = (co_await member->node().propose(request, limit)).result;
+///   });
+///   group.spawn(serve(env, *member, address("0.0.0.0:7101")));
+///   const error_code failed = co_await member->ask_leader(request, reply, 2s);     // on any member
+/// @endcode
+///
+/// The mesh connects node_options::members. A program that changes the members also calls mesh().set_members().
+///
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env, state_machine Machine>
 class basic_mesh_member {
  public:
@@ -49,6 +49,7 @@ class basic_mesh_member {
   /// The handler gets the caller's limit. A member of an earlier release does not state it, and is given this one.
   static constexpr duration forwarded_limit = std::chrono::seconds(2);
 
+  /// Opens or creates the node's directory.
   /// @param env, machine  must outlive the member. @throws what basic_node::open() throws.
   static awaitable<std::unique_ptr<basic_mesh_member>> open(Env& env, node_options options, Machine& machine) {
     std::unique_ptr<node_type> opened = co_await node_type::open(env, options, machine);
@@ -57,16 +58,18 @@ class basic_mesh_member {
   }
   basic_mesh_member(const basic_mesh_member&) = delete;
 
-  /// Required before run() and ask_leader().
-  void on_request(handler with) { handler_ = std::move(with); }
-  /// Call it before run(). `report` must not throw or destroy the member.
+  /// Sets the function that answers ask_leader() on the leader. Required before run() and ask_leader().
+  void on_request(handler callback) { handler_ = std::move(callback); }
+  /// Sets the function that learns of elections and trouble. Call it before run(). `report` must not throw or destroy
+  /// the member.
   void on_event(std::function<void(const member_event&)> report) { events_.emplace(std::move(report)); }
   /// The server's handshake options. Valid while the member exists.
   [[nodiscard]] channel_options hello() const { return mesh_.hello(); }
-  /// Call it before the server runs. Close the server before destroying the member.
-  void serve_on(basic_server<Env>& by) {
-    by.on(mesh_purpose(purpose_), [this](basic_channel<Env>& from) { return mesh_.serve(from); });
-    by.on(purpose_, [this](basic_channel<Env>& from) { return node_->serve(from); });
+  /// Registers the connections of Raft and of the mesh with a server. Call it before the server runs. Close the server
+  /// before destroying the member.
+  void serve_on(basic_server<Env>& port) {
+    port.on(mesh_purpose(purpose_), [this](basic_channel<Env>& from) { return mesh_.serve(from); });
+    port.on(purpose_, [this](basic_channel<Env>& from) { return node_->serve(from); });
   }
 
   /// Runs the member until close(). Call it once. Errors and cancellation: as basic_node::run().
@@ -76,7 +79,7 @@ class basic_mesh_member {
     if (events_) watching_.spawn(report_events(*events_));
     co_await node_->run();
   }
-  /// Idempotent. Cancellation: not honoured.
+  /// Closes the node and the mesh, and waits for the forwarded calls to end. Idempotent. Cancellation: not honoured.
   awaitable<void> close() { return closing_.run(close_parts()); }
 
   /// Sends `request` to the leader's handler, without retrying.
@@ -95,14 +98,16 @@ class basic_mesh_member {
     co_return error_code();
   }
 
-  /// A deposed leader notices late.
+  /// Whether this member believes that it leads. A deposed leader notices late.
   [[nodiscard]] bool leads() const { return node_->core().leader() == node_->core().id(); }
   /// Why clients should use another member. Empty: this one is ready.
   [[nodiscard]] std::string not_ready() const { return node_->status().not_ready; }
-  /// Prometheus text; docs/embedding.md has the names.
+  /// The member's metrics in Prometheus' text format; docs/embedding.md has the names.
   [[nodiscard]] std::string metrics_text() const { return raft::metrics_text(node_->status(), 0, node_->vitals()); }
 
+  /// The Raft node, on which the handler proposes commands.
   [[nodiscard]] node_type& node() noexcept { return *node_; }
+  /// The connections to the other members, which can carry the program's own frames too.
   [[nodiscard]] basic_mesh<Env>& mesh() noexcept { return mesh_; }
 
  private:

@@ -1,4 +1,4 @@
-// [building material] The messages between the nodes of a Raft group. Plain data: raft/codec.hpp encodes them.
+// The messages between the nodes of a Raft group. Plain data: raft/codec.hpp encodes them.
 //
 // Terms and names are those of Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", figure 2,
 // and of Ongaro's dissertation ("Consensus: Bridging Theory and Practice") for the extensions.
@@ -14,6 +14,7 @@ namespace lockstep::raft {
 /// A term has at most one leader. It is the epoch of the records that this leader creates.
 using term_t = epoch_t;
 
+/// The kinds of Raft messages. Each number is also the kind of the message's frame.
 enum class message_type : std::uint8_t {
   vote_request = 1,
   vote_response = 2,
@@ -27,7 +28,7 @@ enum class message_type : std::uint8_t {
   snapshot_offer = 10,
 };
 
-/// Each field lists the message types that use it. It is zero in the others.
+/// A message between two nodes. Each field lists the message types that use it. It is zero in the others.
 struct message {
   message_type type = message_type::heartbeat;
   node_id from = 0;

@@ -1,10 +1,4 @@
-// [building material] moved_members: gives new addresses to a group whose nodes have all moved and cannot find each
-// other.
-//
-//   co_await raft::move_members(env, "/var/lib/orders", {{1, "10.1.0.1:7101"}, {2, "10.1.0.2:7101"}});
-//
-// Run it on each node's directory while the node is stopped. After the restart the first leader commits the addresses,
-// as basic_node::change_address() does, and the file DIR/moved is removed:
+// Gives new addresses to a group whose nodes have all moved. They wait in the file DIR/moved:
 //
 //   moved = "LOCKMOV1" changes check       changes: see quorum/confchange.hpp; check: XXH3-64 of the bytes before
 #pragma once
@@ -30,7 +24,15 @@ inline constexpr std::string_view file_name = "moved";
 inline constexpr std::uint64_t magic = 0x31564f4d'4b434f4c;  // "LOCKMOV1"
 }  // namespace moved_format
 
-/// See the top of this file. Members that are not named keep their addresses.
+/// Gives new addresses to a group whose nodes have all moved and cannot find each other.
+///
+/// @code
+///   co_await raft::move_members(env, "/var/lib/orders", {{1, "10.1.0.1:7101"}, {2, "10.1.0.2:7101"}});
+/// @endcode
+///
+/// Run it on each node's directory while the node is stopped. Members that are not named keep their addresses. After
+/// the restart the first leader commits the addresses, as basic_node_base::change_address() does, and the file
+/// DIR/moved is removed.
 /// @throws system_error: invalid_argument (an address is empty or too long, or `directory` is not a node directory),
 ///   log_locked (the node is running), or the file system's error.
 template <environment Env>

@@ -1,29 +1,4 @@
-// [building material] node: a member of a Raft group. Runs the core (raft/core.hpp) on a log, a network and a state
-// machine.
-//
-//   raft::node_options options;
-//   options.core.id = 1;
-//   options.cluster = "orders";
-//   options.directory = "/var/lib/orders";
-//   options.members = {{1, "10.0.0.1:7101"}, {2, "10.0.0.2:7101"}, {3, "10.0.0.3:7101"}};
-//   auto node = co_await raft::node<kv>::open(env, options, machine);
-//   lockstep::server_options serving;
-//   serving.channel = node->hello();
-//   lockstep::server server(env, env.listen(where, ec), serving);
-//   server.on("raft", [&](lockstep::channel& from) { return node->serve(from); });
-//   group.spawn(server.run());
-//   group.spawn(node->run());
-//   ...
-//   const raft::outcome done = co_await node->propose(command, 2s);
-//   if (done.ok()) use(done.result.view());
-//
-// The leader encodes a record once: the same bytes go to its disk, to the followers and to their disks. Every node
-// applies the commands in log order, and the proposer gets the result of apply().
-//
-// Limits:
-// - A command whose outcome is unknown (see outcome) may or may not be applied.
-// - A command that is proposed again may be applied twice. service/sessions.hpp prevents that.
-// - Without read_barrier(), a read of the state machine may be stale.
+// A node of a Raft group, without sessions or clients.
 //
 // To follow a proposal through the code, read raft/detail/node/replication.hpp.
 #pragma once
@@ -87,9 +62,9 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   /// Serves a member's connection after its handshake. Call it from a server's session.
   /// @throws system_error with the reason why the connection ended. wrong_cluster: the other node belongs to a
   ///   separately founded group. diverged: it leads, but lacks records that are committed here.
-  awaitable<void> serve(channel_type& from);
+  awaitable<void> serve(channel_type& connection);
   /// Like serve(), for a channel that another member has opened with node_options::connect.
-  awaitable<void> serve_opened(any_channel& from);
+  awaitable<void> serve_opened(any_channel& connection);
 
   /// Returns the handshake options for the server that accepts the other members. They reject a second process that
   /// uses the id of a connected member. Do not use them after the node is destroyed.
@@ -148,11 +123,11 @@ class basic_node_base : lockstep::detail::core_host<effects> {
 
   // --- leadership
 
-  /// Starts to transfer leadership to `to`. @return no error if the transfer has started; not_leader, wrong_node.
-  awaitable<error_code> transfer(node_id to);
-  /// The same, but first waits up to `limit` for long records or a snapshot on their way to `to`. A transfer that has
-  /// started holds all writes back, and so is abandoned after an election timeout.
-  awaitable<error_code> transfer_when_ready(node_id to, duration limit);
+  /// Starts to transfer leadership to `peer_id`. @return no error if the transfer has started; not_leader, wrong_node.
+  awaitable<error_code> transfer(node_id peer_id);
+  /// The same, but first waits up to `limit` for long records or a snapshot on their way to `peer_id`. A transfer that
+  /// has started holds all writes back, and so is abandoned after an election timeout.
+  awaitable<error_code> transfer_when_ready(node_id peer_id, duration limit);
   /// Transfers leadership to the most up-to-date voter, and waits until this node no longer leads. Call it before a
   /// shutdown, to spare the group an election timeout. Completes at once if this node is not the leader.
   /// @return no error; timed_out (this node still leads), closed.
@@ -163,54 +138,60 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   /// Adds a learner, promotes it or removes a member, as add(), promote() and remove() do. With an address, it moves a
   /// member. It first looks at the node at a new address, and refuses one with another id, cluster or group. A node
   /// that does not answer is accepted.
-  awaitable<change_outcome> apply_change(change wanted, duration limit);
+  awaitable<change_outcome> apply_change(change request, duration limit);
   /// Why this leader would refuse add(), promote() or remove() now, apart from a learner's lag.
-  [[nodiscard]] change_error check_change(const change& wanted) const;
+  [[nodiscard]] change_error check_change(const change& request) const;
 
   /// Changes the members, and waits until the change is committed. If it enters a joint configuration that is left
-  /// automatically, this also waits until that is left. If the change is invalid, `why` has the reason and nothing
+  /// automatically, this also waits until that is left. If the change is invalid, `reason` has the reason and nothing
   /// happens. An empty node does not vote. So if the new majority needs such nodes, this first adds them as learners,
   /// and waits until they have caught up.
   /// @return no error; timed_out: the outcome is unknown. After these errors the change was not made: wrong_node (see
   ///   core::change_members()), change_pending, overloaded (the log has no room), not_leader, closed.
-  awaitable<error_code> change_members(change_list changes, duration limit, change_error& why);
+  awaitable<error_code> change_members(change_list changes, duration limit, change_error& reason);
   /// Adds a learner: a member that follows the log and has no vote. This call and the next four wait and report as
   /// change_members() does. A change that is already in effect is committed again.
-  awaitable<error_code> add(node_id id, std::string address, duration limit, change_error& why);
+  awaitable<error_code> add(node_id id, std::string address, duration limit, change_error& reason);
   /// Makes a learner a voter. Unlike change_members(), it first waits until the learner has every record that was
   /// committed before the call, and has applied those from before its start. A lagging voter would only enlarge the
   /// quorum (dissertation, 4.2.1).
-  awaitable<error_code> promote(node_id id, duration limit, change_error& why);
+  awaitable<error_code> promote(node_id id, duration limit, change_error& reason);
   /// Removes a member. Unlike change_members(), it refuses if this node cannot reach a majority of the voters that
   /// would remain: change_error::no_majority_left.
-  awaitable<error_code> remove(node_id id, duration limit, change_error& why);
+  awaitable<error_code> remove(node_id id, duration limit, change_error& reason);
   /// Changes the address at which the others connect to a member, which may be this node. Its role stays the same.
-  awaitable<error_code> change_address(node_id id, std::string address, duration limit, change_error& why);
+  awaitable<error_code> change_address(node_id id, std::string address, duration limit, change_error& reason);
   /// Leaves a joint configuration that is not left automatically.
-  awaitable<error_code> leave_joint(duration limit, change_error& why);
+  awaitable<error_code> leave_joint(duration limit, change_error& reason);
 
   // --- state
 
   /// Waits until the node's state may have changed: its role, leader, commit index, applied index or connections.
-  /// Completes at `until` at the latest. Call it in a loop that tests a condition.
+  /// Completes at `deadline` at the latest. Call it in a loop that tests a condition.
   /// @return no error; closed.
-  awaitable<error_code> changed(time_point until);
+  awaitable<error_code> changed(time_point deadline);
 
+  /// Copies the node's role, progress and trouble for monitoring, which allocates.
   [[nodiscard]] node_status status() const;
+  /// The pure core, which gives the role, the term and the leader more cheaply than status().
   [[nodiscard]] const core_type& core() const noexcept { return node_.core(); }
   /// Whether all effects of core() are performed. If not, some wait for the disk, and core() is ahead of log().
   [[nodiscard]] bool settled() const noexcept { return !node_.driver().busy(); }
+  /// The node's log. Its end may be uncommitted, and its beginning compacted.
   [[nodiscard]] const log_type& log() const noexcept { return node_.log(); }
   /// Use it to read applied records. Do not modify the log.
   [[nodiscard]] log_type& log() noexcept { return node_.log(); }
+  /// The index of the last record that the state machine has applied.
   [[nodiscard]] index_t applied() const noexcept { return applier_.applied().index; }
   /// The last index that the newest snapshot covers; 0: there is no snapshot.
   [[nodiscard]] index_t snapshot_index() const noexcept { return snapshots_.newest_index(); }
+  /// The name under which a server must pass connections to serve(); see node_options::purpose.
   [[nodiscard]] const std::string& purpose() const noexcept { return node_.options().purpose; }
   /// Whether there is a connection to that member.
-  [[nodiscard]] bool connected(node_id to) const;
+  [[nodiscard]] bool connected(node_id peer_id) const;
   /// See node_status::removed.
   [[nodiscard]] bool is_removed() const { return admission_.is_removed(); }
+  /// Measures the process and the disk of the node's directory, for metrics_text().
   [[nodiscard]] lockstep::vitals vitals() const { return vitals_of(node_.env(), node_.options().directory); }
   /// Whether the disk has not finished a write for a fifth of core_options::disk_stall_timeout.
   [[nodiscard]] bool is_stalled() const { return node_.is_stalled(); }
@@ -219,9 +200,11 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   /// Waits this much longer for a silent leader or quorum, until the next call. Use it while the program's own
   /// transfers beside the log crowd a link. A leader whose process has ended is still replaced at once.
   void allow_delay(duration extra) noexcept { node_.core_for_step().allow_delay(extra); }
-  /// From now on, a proposal that is in the log waits beyond its limit, until the time that `until` returns for the
+  /// From now on, a proposal that is in the log waits beyond its limit, until the time that `extension` returns for the
   /// time of its call. The limit then bounds only the wait for its turn.
-  void extend_proposals(std::function<time_point(time_point called_at)> until) { extension_ = std::move(until); }
+  void extend_proposals(std::function<time_point(time_point called_at)> extension) {
+    extension_ = std::move(extension);
+  }
 
  protected:
   basic_node_base(Env& env, node_options options, std::unique_ptr<detail::any_machine> machine);
@@ -311,7 +294,30 @@ using node_engine = basic_node_base<Env>;  // its former name
 
 }  // namespace detail
 
-/// A member of a Raft group. It inherits all calls except open() from basic_node_base.
+/// A node of a Raft group. It runs raft::core on a log, a network and a state machine, and inherits all calls except
+/// open() from basic_node_base. Most programs use raft::service or raft::basic_member, which add sessions and clients.
+///
+/// @code
+///   raft::node_options options;
+///   options.core.id = 1;
+///   options.cluster = "orders";
+///   options.directory = "/var/lib/orders";
+///   options.members = {{1, "10.0.0.1:7101"}, {2, "10.0.0.2:7101"}, {3, "10.0.0.3:7101"}};
+///   auto node = co_await raft::node<kv>::open(env, options, machine);
+///   group.spawn(serve(env, *node, address("0.0.0.0:7101")));
+///   ...
+///   const raft::outcome done = co_await node->propose(command, 2s);
+///   if (done.ok()) use(done.result.view());
+/// @endcode
+///
+/// The leader encodes a record once: the same bytes go to its disk, to the followers and to their disks. Every node
+/// applies the commands in log order, and the proposer gets the result of apply().
+///
+/// Limits:
+/// - A command whose outcome is unknown (see outcome) may or may not be applied.
+/// - A command that is proposed again may be applied twice. service/sessions.hpp prevents that.
+/// - Without read_barrier(), a read of the state machine may be stale.
+///
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env, state_machine Machine>
 class basic_node : public basic_node_base<Env> {
@@ -322,7 +328,7 @@ class basic_node : public basic_node_base<Env> {
   ///   node_options::members), log_locked (the text names the holder's pid), corrupt, or a file system error.
   /// @throws state_diverged: an earlier incarnation has ended with that.
   /// @throws refill_begun: call open() again with a new state machine. The node then starts empty, and the group
-  ///   rebuilds it. Damage to the hard state, or to the disk of the only voter, cannot be repaired that way: the error
+  ///   repairs it. Damage to the hard state, or to the disk of the only voter, cannot be repaired that way: the error
   ///   is then a plain `corrupt`, and no file is changed.
   /// Cancellation: closes what it has opened, and throws operation_aborted. Open again with a new state machine.
   static awaitable<std::unique_ptr<basic_node>> open(Env& env, node_options options, Machine& machine) {

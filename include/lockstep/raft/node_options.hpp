@@ -1,4 +1,4 @@
-// [building material] node_options: the settings of a Raft node. See raft/node.hpp.
+// node_options: the settings of a Raft node. See raft/node.hpp.
 #pragma once
 
 #include "lockstep/frame/any_channel.hpp"
@@ -19,8 +19,10 @@ namespace lockstep::raft {
 /// The default purpose of the connections between members.
 inline constexpr const char* raft_purpose = "raft";
 
+/// The settings of a Raft node. Set `core.id`, `cluster`, `directory` and, on a founder, `members`. The rest has
+/// defaults.
 struct node_options {
-  // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
+  /// Sets the defaults. The struct is no aggregate, because g++ 12 destroys those twice in expressions with co_await.
   node_options() {}
 
   core_options core;      ///< the node's id and its timeouts
@@ -39,7 +41,7 @@ struct node_options {
 
   /// Decides how log time (entry::time_ns) passes while there is no leader. Use the same value on every node.
   /// - false: log time stops, so that no lease ends early.
-  /// - true: if the next leader was restarted meanwhile and its calendar is ahead, log time jumps to that calendar.
+  /// - true: if the next leader was restarted meanwhile and its wall clock is ahead, log time jumps to that wall clock.
   ///   Choose this if users see the times.
   bool log_time_follows_calendar = false;
 

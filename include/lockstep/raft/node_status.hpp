@@ -1,4 +1,4 @@
-// [building material] The reports of a Raft node: the outcome of a proposal, its status, and damage. See raft/node.hpp.
+// The reports of a Raft node: the outcome of a proposal, its status, and damage. See raft/node.hpp.
 #pragma once
 
 #include "lockstep/env/env.hpp"
@@ -26,6 +26,7 @@ struct outcome {
   /// its lead, so retry.
   bool is_busy = false;
 
+  /// Whether the command was applied. If not, `error` says whether it may still be.
   [[nodiscard]] bool ok() const noexcept { return !error; }
 
   /// For `auto [error, leader, at, result]`.
@@ -33,10 +34,12 @@ struct outcome {
   [[nodiscard]] const auto& get() const& noexcept {
     return std::get<Index>(std::tie(error, leader, at, result));
   }
+  /// For structured bindings to a mutable outcome.
   template <std::size_t Index>
   [[nodiscard]] auto& get() & noexcept {
     return std::get<Index>(std::tie(error, leader, at, result));
   }
+  /// For structured bindings to a temporary, from which the field can be moved.
   template <std::size_t Index>
   [[nodiscard]] auto&& get() && noexcept {
     return std::move(get<Index>());
@@ -73,7 +76,7 @@ struct node_status {
   index_t durable = 0;   ///< the last record that is durable here
   index_t applied = 0;   ///< the last record that the state machine has applied
   index_t snapshot = 0;  ///< the last record that the newest snapshot covers; 0: there is no snapshot
-  /// Not 0: this node has lost records, and does not vote until a leader has refilled it. The value is the last record
+  /// Not 0: this node has lost records, and does not vote until a leader has repaired it. The value is the last record
   /// that it is known to have had, or the next one that it waits for.
   index_t refill = 0;
   /// The time since the last message from a leader. Empty: none has arrived, or this node leads.
@@ -84,16 +87,17 @@ struct node_status {
   index_t equal_at = 0;  ///< the newest record after which all members are known to have had the same state
   /// The last record that this node has found damaged, unless it is repaired. A snapshot stands in for it. 0: none.
   index_t damaged = 0;
-  /// Why clients should use another node: this one is removed, in trouble, being refilled, without a group or a leader,
+  /// Why clients should use another node: this one is removed, in trouble, being repaired, without a group or a leader,
   /// behind its leader, or its certificate has expired. Empty: it is ready.
   std::string not_ready;
-  std::uint64_t repairs = 0;  ///< since open(): repaired ranges of records, replaced snapshots, and finished refills
+  std::uint64_t repairs = 0;  ///< since open(): repaired ranges of records, replaced snapshots, and full node repairs
   bool unfilled = false;      ///< it was empty or removed, and does not vote until a leader has filled it
 };
 
-/// The log or a snapshot is damaged, or lacks records that this node has acknowledged. The group will rebuild the node:
+/// The log or a snapshot is damaged, or lacks records that this node has acknowledged. The group will repair the node:
 /// its next open() starts empty, and keeps the damaged files. See raft/heal.hpp. Code: corrupt.
 struct refill_begun : system_error {
+  /// Keeps the code and the text of the error that revealed the damage.
   explicit refill_begun(const system_error& damage) : system_error(damage) {}
 };
 

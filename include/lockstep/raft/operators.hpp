@@ -1,11 +1,4 @@
-// [building material] serve_operators: lets lockstep-ctl operate a group of bare nodes. A raft::member needs nothing of
-// this.
-//
-//   rpc_service operators;
-//   raft::serve_operators(env, operators, *node);
-//   server.on(raft::client_purpose, operators);
-//
-// A host has basic_host::serve_operators(). service/group_calls.hpp has the methods.
+// Lets lockstep-ctl operate a group of bare nodes. service/group_calls.hpp has the methods.
 #pragma once
 
 #include "lockstep/raft/detail/member/operator_answers.hpp"
@@ -18,7 +11,9 @@
 
 namespace lockstep::raft {
 
+/// Which callers may operate a bare node or a host, and what it reports to them.
 struct operator_options {
+  /// Sets the defaults. The struct is no aggregate, because g++ 12 destroys those twice in expressions with co_await.
   operator_options() {}
 
   /// With TLS: the certificates that may change the members, move the lead, or take backups. Without names or an
@@ -128,17 +123,26 @@ struct node_operators {
 
 }  // namespace detail
 
-/// Adds the operators' methods to a service, which may have the program's own too.
+/// Lets lockstep-ctl operate a group of bare nodes. It adds the operators' methods to a service, which may have the
+/// program's own too.
+///
+/// @code
+///   rpc_service operators;
+///   raft::serve_operators(env, operators, *node);
+///   server.on(raft::client_purpose, operators);
+/// @endcode
+///
+/// A raft::member serves these methods by itself, and a host has basic_host_base::serve_operators().
 /// @param env, node  must outlive every call: close the server first.
 template <environment Env>
-void serve_operators(Env& env, rpc_service& on, basic_node_base<Env>& node,
+void serve_operators(Env& env, rpc_service& methods, basic_node_base<Env>& node,
                      operator_options options = operator_options()) {
   if (!options.objection) options.operators.warn_if_open(env);
   using served_type = detail::node_operators<Env>;
   const auto served = std::make_shared<const served_type>(served_type{env, node, std::move(options)});
-  on.on(operator_method, [served](const rpc_request& in, rpc_reply& out) { return served->answer(in, out); });
-  on.on_stream(operator_backup_method,
-               [served](const rpc_request& in, rpc_item_writer& out) { return served->back_up(in, out); });
+  methods.on(operator_method, [served](const rpc_request& in, rpc_reply& out) { return served->answer(in, out); });
+  methods.on_stream(operator_backup_method,
+                    [served](const rpc_request& in, rpc_item_writer& out) { return served->back_up(in, out); });
 }
 
 }  // namespace lockstep::raft

@@ -1,11 +1,4 @@
-// [building material] progress: a leader's view of one follower, which decides what the leader may send next.
-//
-//   probe       The end of the follower's log is unknown. The leader sends one message at a time, until an ack.
-//   replicate   The leader pipelines as many messages as the window holds, until a nack.
-//   snapshot    The follower needs compacted records. The leader sends only a snapshot, until its ack.
-//
-// Flow control follows Ongaro, "Consensus: Bridging Theory and Practice", section 10.2.1. After a nack both sides skip
-// whole epochs, as in section 5.3 of the Raft paper.
+// A Raft leader's flow control for each follower.
 #pragma once
 
 #include "lockstep/base/ids.hpp"
@@ -20,6 +13,7 @@
 
 namespace lockstep::raft {
 
+/// How much a leader may send to one follower before it needs an acknowledgement.
 struct inflights_limits {
   std::size_t messages = 256;                                       ///< at least 1
   std::uint64_t bytes = std::numeric_limits<std::uint64_t>::max();  ///< the last message may overshoot this limit
@@ -28,10 +22,14 @@ struct inflights_limits {
 /// The unacknowledged messages, oldest first. The ring grows on demand up to its limit, and never frees memory.
 class inflights {
  public:
+  /// Starts empty, and allocates nothing yet.
   explicit inflights(inflights_limits limits) noexcept : limits_(limits) { assert(limits.messages > 0); }
 
+  /// Whether either limit is reached, so that no message may be added.
   [[nodiscard]] bool full() const noexcept { return count_ >= limits_.messages || bytes_ >= limits_.bytes; }
+  /// The number of unacknowledged messages.
   [[nodiscard]] std::size_t messages() const noexcept { return count_; }
+  /// The total size of the unacknowledged messages.
   [[nodiscard]] std::uint64_t bytes() const noexcept { return bytes_; }
 
   /// Records a sent message of size `bytes` that ends at `last`. Requires !full(), and that `last` increases.
@@ -52,6 +50,7 @@ class inflights {
     }
   }
 
+  /// Forgets all messages, as when they are presumed lost.
   void clear() noexcept {
     count_ = 0;
     bytes_ = 0;
@@ -79,8 +78,19 @@ class inflights {
   std::uint64_t bytes_ = 0;  // sum over the messages
 };
 
+/// A leader's view of one follower, which decides what the leader may send next.
+///
+/// @code{.unparsed}
+///   probe       The end of the follower's log is unknown. The leader sends one message at a time, until an ack.
+///   replicate   The leader pipelines as many messages as the window holds, until a nack.
+///   snapshot    The follower needs compacted records. The leader sends only a snapshot, until its ack.
+/// @endcode
+///
+/// Flow control follows Ongaro, "Consensus: Bridging Theory and Practice", section 10.2.1. After a nack both sides skip
+/// whole epochs, as in section 5.3 of the Raft paper.
 class progress {
  public:
+  /// The three states in the description of this class.
   enum class state_t : std::uint8_t { probe, replicate, snapshot };
 
   /// Starts by probing at `next`, which must be at least 1.
@@ -92,6 +102,7 @@ class progress {
   /// Whether the follower has no vote. The leader updates this from the configuration.
   bool learner;
 
+  /// Whether the leader probes, pipelines records, or sends a snapshot.
   [[nodiscard]] state_t state() const noexcept { return state_; }
 
   /// The last index at which the follower is known to match the leader. Only on_loss() lowers it.
@@ -159,6 +170,7 @@ class progress {
     enter(state_t::probe, state_ == state_t::probe ? next_ : known + 1);
   }
 
+  /// Starts to pipeline the records after match(), with an empty window.
   void become_replicate() noexcept { enter(state_t::replicate, match_ + 1); }
 
   /// Records that the follower is being sent a snapshot of the records up to `index`.
@@ -189,21 +201,21 @@ class progress {
   inflights inflights_;
 };
 
-/// Returns the greatest index in [base, from] whose epoch is at most `epoch`. Returns `base` if there is none, and
-/// `from` if that is below `base`.
+/// Returns the greatest index in [base, last] whose epoch is at most `epoch`. Returns `base` if there is none, and
+/// `last` if that is below `base`.
 ///
 /// A local record of a later epoch cannot match the other log, so a nack skips whole epochs. The follower calls this
 /// with the epoch of the rejected position, and sends the result with its own epoch there. The leader calls it with
 /// that answer to get the hint for on_reject().
 /// @param base      the index before the first local record.
-/// @param from      at most the last local index.
+/// @param last      at most the last local index.
 /// @param epoch     the other log's epoch.
-/// @param epoch_at  returns the local epoch at an index in (base, from]; called O(log(from - base)) times.
+/// @param epoch_at  returns the local epoch at an index in (base, last]; called O(log(last - base)) times.
 template <std::invocable<index_t> EpochAt>
-[[nodiscard]] index_t last_possible_match(index_t base, index_t from, epoch_t epoch, EpochAt&& epoch_at) {
-  if (from <= base) return from;
+[[nodiscard]] index_t last_possible_match(index_t base, index_t last, epoch_t epoch, EpochAt&& epoch_at) {
+  if (last <= base) return last;
   index_t not_above = base;  // epochs never decrease along a log, so the result is in [not_above, above)
-  index_t above = from + 1;
+  index_t above = last + 1;
   while (above - not_above > 1) {
     const index_t middle = not_above + (above - not_above) / 2;
     (epoch_at(middle) <= epoch ? not_above : above) = middle;

@@ -1,21 +1,4 @@
-// [building material] recover: founds a new group from one node's data, after a majority of the old group is lost, or
-// from a backup.
-//
-//   raft::recovery_options options;
-//   options.cluster = "orders";
-//   options.id = 3;                                       // the survivor, which is stopped
-//   options.directory = "/var/lib/orders";
-//   options.members = {{3, "10.0.0.3:7101"}};
-//   const raft::recovered made = co_await raft::recover_group(env, options);
-//
-// The new group gets everything that the node has applied, and the rest of its log. A record that only the lost nodes
-// had is gone even if it was acknowledged, so choose the node with the longest log. The new group has a new id and
-// rejects nodes of the old one. To rejoin, they must start with an empty directory.
-//
-// The snapshot and each record after it are verified first. Damaged or missing files are refused.
-//
-// After a crash the directory belongs entirely to either the old group or the new one. The old files are kept; `left`
-// lists them, so that the operator can delete them.
+// Founds a new Raft group from one node's data or from a backup.
 #pragma once
 
 #include "lockstep/async/detail/close_on_failure.hpp"
@@ -44,8 +27,9 @@
 
 namespace lockstep::raft {
 
+/// The node from which recover_group() or restore_group() founds a group, and the members of that group.
 struct recovery_options {
-  // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
+  /// Sets the defaults. The struct is no aggregate, because g++ 12 destroys those twice in expressions with co_await.
   recovery_options() {}
 
   std::string cluster;    ///< must match the directory
@@ -59,15 +43,34 @@ struct recovery_options {
   snapshot_options snapshots;
 };
 
+/// What a newly founded group has, and what it may lack.
 struct recovered {
   group_id group = 0;
   index_t last = 0;               ///< the last record that the new group has
-  index_t lacking = 0;            ///< if not 0, an unfinished rebuild still lacked records up to here
+  index_t lacking = 0;            ///< if not 0, an unfinished repair still lacked records up to here
   std::vector<std::string> left;  ///< the old files, which the new group does not need
   bool was_waiting = false;       ///< the node was removed or not yet filled, and may lack any number of records
 };
 
-/// See the top of this file.
+/// Founds a new group from one node's data, after a majority of the old group is lost.
+///
+/// @code
+///   raft::recovery_options options;
+///   options.cluster = "orders";
+///   options.id = 3;                                       // the survivor, which is stopped
+///   options.directory = "/var/lib/orders";
+///   options.members = {{3, "10.0.0.3:7101"}};
+///   const raft::recovered made = co_await raft::recover_group(env, options);
+/// @endcode
+///
+/// The new group gets everything that the node has applied, and the rest of its log. A record that only the lost nodes
+/// had is gone even if it was acknowledged, so choose the node with the longest log. The new group has a new id and
+/// rejects nodes of the old one. To rejoin, they must start with an empty directory.
+///
+/// The snapshot and each record after it are verified first. Damaged or missing files are refused.
+///
+/// After a crash the directory belongs entirely to either the old group or the new one. The old files are kept; `left`
+/// lists them, so that the operator can delete them.
 /// @throws system_error: invalid_argument (this node is not among the members, or has no group data), log_locked (the
 ///   node is running), wrong_cluster, wrong_node, corrupt, or the file system's error. Nothing has changed then.
 template <environment Env>
@@ -367,7 +370,7 @@ awaitable<recovered> recover_group(Env& env, recovery_options options) {
   if (!old.snapshots->newest()) markers.check_replay(/*takes_snapshots=*/true);
   if (options.members.empty()) {
     configuration last = detail::last_members(env, old);
-    if (markers.has(detail::marker::promoting)) {  // an earlier recovery has made the voters learners
+    if (markers.has(detail::marker::promoting)) {  // an earlier call has made the voters learners
       for (const node_id id : last.learners) last.voters.incoming.insert(id);
     }
     options.members = detail::full_voters_of(last);

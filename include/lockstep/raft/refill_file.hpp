@@ -1,5 +1,4 @@
-// [building material] refill_file: records the current generation of a node's folders, and the last index that it may
-// have acknowledged.
+// refill_file: records the current generation of a node's folders, and the last index that it may have acknowledged.
 //
 // When its log or a snapshot is corrupt, or its group is founded again (raft/recover.hpp), a node continues in a new
 // generation of folders and leaves the old ones untouched. DIR/refill records this:
@@ -11,12 +10,12 @@
 //
 //   generation  1: the folders are log.1 and snapshots.1; 0: they are log and snapshots
 //   index       the last record that the node is known to have had; it does not vote until it has that record again.
-//               With bit 63 it may have had more, and waits for a leader to refill it. With bit 62 the previous
-//               generation may have it all, and no leader has sent anything to this one. 0 once the node is refilled.
+//               With bit 63 it may have had more, and waits for a leader to repair it. With bit 62 the previous
+//               generation may have it all, and no leader has sent anything to this one. 0 once the node is repaired.
 //   check       XXH3-64 of the 24 bytes before it
 //
 // Without this file the generation is 0, unless the directory has the commit file of a later one: then the file was
-// lost. A node creates the commit file first, and a recovery creates it last.
+// lost. A node creates the commit file first, and recover_group() creates it last.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -46,6 +45,7 @@ inline constexpr std::uint64_t needs_leader_bit = std::uint64_t{1} << 63;
 inline constexpr std::uint64_t may_mend_bit = std::uint64_t{1} << 62;
 }  // namespace refill_format
 
+/// The content of the file `refill`: which generation of folders a node uses, and how far a repair must bring it.
 struct refill_state {
   std::uint64_t generation = 0;
   index_t index = 0;
@@ -80,6 +80,7 @@ std::uint64_t last_generation_with(Env& env, const std::string& directory, std::
 
 }  // namespace detail
 
+/// Reads the file `refill` of a node's directory. Without that file, it derives the generation from the commit files.
 /// @throws system_error: corrupt, or the file system's error.
 template <environment Env>
 refill_state read_refill(Env& env, const std::string& directory) {
@@ -104,6 +105,7 @@ refill_state read_refill(Env& env, const std::string& directory) {
           (index & refill_format::needs_leader_bit) != 0, (index & refill_format::may_mend_bit) != 0};
 }
 
+/// Replaces the file `refill` atomically and durably.
 /// @throws system_error: the file system's error.
 template <environment Env>
 awaitable<void> write_refill(Env& env, std::string directory, refill_state state) {

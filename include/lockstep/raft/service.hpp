@@ -1,4 +1,4 @@
-// [building material] raft::service: a typed service under Raft. lockstep/service.hpp has an example.
+// raft::service: a typed service under Raft. lockstep/service.hpp has an example.
 #pragma once
 
 #include "lockstep/raft/heal.hpp"
@@ -76,7 +76,10 @@ struct service_engine {
 
 }  // namespace detail
 
-/// See replicated::basic_service.
+/// A typed service that Raft replicates. A request is acknowledged when a majority has it. The group elects its leader,
+/// and its members can change while it runs.
+///
+/// replicated::basic_service has the functions and an example.
 template <class State, class... Requests>
 struct service : replicated::basic_service<service<State, Requests...>, detail::service_engine, State, Requests...> {};
 

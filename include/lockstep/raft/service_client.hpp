@@ -1,4 +1,4 @@
-// [building material] The former path of service/typed_client.hpp.
+// The former path of service/typed_client.hpp.
 #pragma once
 
 #include "lockstep/raft/client.hpp"

@@ -1,4 +1,4 @@
-// [building material] The former path of service/context.hpp.
+// The former path of service/context.hpp.
 #pragma once
 
 #include "lockstep/raft/node_status.hpp"

@@ -1,4 +1,4 @@
-// [building material] The former path of service/typed_member.hpp.
+// The former path of service/typed_member.hpp.
 #pragma once
 
 #include "lockstep/raft/service.hpp"

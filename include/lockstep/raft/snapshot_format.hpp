@@ -1,5 +1,5 @@
-// [building material] The format of a snapshot file, which holds a state machine's state after all records up to a
-// position. Pure. Grammar: docs/formats.md.
+// The format of a snapshot file, which holds a state machine's state after all records up to a position. Pure. Grammar:
+// docs/formats.md.
 //
 //   +--------+---------+-------------+-------+-------+-------+--------+------+---------------+---------+-------+
 //   | magic  | version | block bytes | epoch | index | chain | length |group | configuration | padding | check | header
@@ -52,27 +52,31 @@ inline constexpr std::uint32_t max_block_bytes = 8u << 20;  // one block fits in
 /// The whole content of a snapshot whose state is on the state machine's own disk (stored_machine).
 inline constexpr std::string_view placeholder = "LOCKSTATEONDISK1";
 
+/// The size of a header with such a configuration, including its padding and its check.
 constexpr std::size_t header_bytes(std::size_t configuration_bytes) noexcept {
   return (fixed_header_bytes + configuration_bytes + 7) / 8 * 8 + check_bytes;
 }
 
 inline constexpr std::size_t max_header_bytes = header_bytes(max_configuration_bytes);
 
+/// The beginning of a snapshot file: the last record that it covers, and the group's members at that record.
 struct header {
   std::uint32_t block_bytes = 0;
   position at;
   configuration config;
   group_id group = 0;
 
-  /// Appends it to `to`.
-  void encode(byte_buffer& to) const;
+  /// Appends it to `buffer`.
+  void encode(byte_buffer& buffer) const;
 
+  /// Tells a reader how many bytes decode() needs.
   /// @param begin  the first fixed_header_bytes of a file.
   /// @return the size that the header declares, at most max_header_bytes; nothing if these bytes are invalid.
   static std::optional<std::size_t> size_of(bytes_view begin) noexcept;
 
-  /// @param whole  exactly a header.
-  static std::optional<header> decode(bytes_view whole);
+  /// Returns nothing if the size, the check or the configuration is invalid.
+  /// @param bytes  exactly a header.
+  static std::optional<header> decode(bytes_view bytes);
 };
 
 /// Computes the check of a block. `previous` is the check of the preceding block, or of the header.
@@ -84,11 +88,14 @@ inline std::uint64_t block_check(std::uint64_t previous, bytes_view state) noexc
   return xxh3_64_of<24>(checked.data());
 }
 
+/// The end of a snapshot file, which identifies the snapshot by its size and checksum.
 struct trailer {
   std::uint64_t file_bytes = 0;
   std::uint64_t checksum = 0;
 
+  /// Encodes the fields between the magic number and a check.
   [[nodiscard]] std::array<std::byte, trailer_bytes> encode() const noexcept;
+  /// Returns nothing if the size, the magic number or the check is wrong.
   static std::optional<trailer> decode(bytes_view bytes) noexcept;
 
   friend bool operator==(const trailer&, const trailer&) = default;
@@ -107,14 +114,19 @@ struct geometry {
     return last == 0 || last > check_bytes;
   }
 
+  /// The number of blocks, including a shorter last one.
   [[nodiscard]] std::uint64_t blocks() const noexcept { return (encoded_bytes() + stride() - 1) / stride(); }
+  /// The size of the state machine's data, without the blocks' checks.
   [[nodiscard]] std::uint64_t state_bytes() const noexcept { return encoded_bytes() - blocks() * check_bytes; }
+  /// The file offset at which the blocks end.
   [[nodiscard]] std::uint64_t trailer_begin() const noexcept { return file_bytes - trailer_bytes; }
   /// The block that holds the byte at `offset`, which must be between header and trailer.
   [[nodiscard]] std::uint64_t block_at(std::uint64_t offset) const noexcept {
     return (offset - header_bytes) / stride();
   }
+  /// The file offset of a block. Blocks count from 0.
   [[nodiscard]] std::uint64_t begin_of(std::uint64_t block) const noexcept { return header_bytes + block * stride(); }
+  /// The file offset after a block and its check.
   [[nodiscard]] std::uint64_t end_of(std::uint64_t block) const noexcept {
     return std::min(begin_of(block) + stride(), trailer_begin());
   }
@@ -126,15 +138,15 @@ struct geometry {
 
 // --- implementation
 
-inline void header::encode(byte_buffer& to) const {
+inline void header::encode(byte_buffer& buffer) const {
   assert(block_bytes != 0 && block_bytes <= max_block_bytes);
-  const std::size_t begin = to.size();
-  to.extend(fixed_header_bytes);
-  encode_configuration(to, config);
-  const std::size_t configuration_bytes = to.size() - begin - fixed_header_bytes;
-  const std::size_t padding = header_bytes(configuration_bytes) - check_bytes - (to.size() - begin);
-  if (padding != 0) std::memset(to.extend(padding), 0, padding);
-  std::byte* const fixed = to.data() + begin;
+  const std::size_t begin = buffer.size();
+  buffer.extend(fixed_header_bytes);
+  encode_configuration(buffer, config);
+  const std::size_t configuration_bytes = buffer.size() - begin - fixed_header_bytes;
+  const std::size_t padding = header_bytes(configuration_bytes) - check_bytes - (buffer.size() - begin);
+  if (padding != 0) std::memset(buffer.extend(padding), 0, padding);
+  std::byte* const fixed = buffer.data() + begin;
   store_le(fixed, magic);
   store_le(fixed + 8, version);
   store_le(fixed + 12, block_bytes);
@@ -143,8 +155,8 @@ inline void header::encode(byte_buffer& to) const {
   store_le(fixed + 32, at.chain);
   store_le(fixed + 40, static_cast<std::uint32_t>(configuration_bytes));
   store_le(fixed + 44, group);
-  const std::uint64_t check = xxh3_64(to.view().subspan(begin));
-  store_le(to.extend(check_bytes), check);
+  const std::uint64_t check = xxh3_64(buffer.view().subspan(begin));
+  store_le(buffer.extend(check_bytes), check);
 }
 
 inline std::optional<std::size_t> header::size_of(bytes_view begin) noexcept {
@@ -158,18 +170,18 @@ inline std::optional<std::size_t> header::size_of(bytes_view begin) noexcept {
   return header_bytes(configuration_bytes);
 }
 
-inline std::optional<header> header::decode(bytes_view whole) {
-  const auto size = size_of(whole);
-  if (size != whole.size()) return std::nullopt;
-  const bytes_view checked = whole.first(whole.size() - check_bytes);
-  if (load_le<std::uint64_t>(whole.data() + checked.size()) != xxh3_64(checked)) return std::nullopt;
+inline std::optional<header> header::decode(bytes_view bytes) {
+  const auto size = size_of(bytes);
+  if (size != bytes.size()) return std::nullopt;
+  const bytes_view checked = bytes.first(bytes.size() - check_bytes);
+  if (load_le<std::uint64_t>(bytes.data() + checked.size()) != xxh3_64(checked)) return std::nullopt;
   header result;
-  result.block_bytes = load_le<std::uint32_t>(whole.data() + 12);
-  result.at.epoch = load_le<std::uint64_t>(whole.data() + 16);
-  result.at.index = load_le<std::uint64_t>(whole.data() + 24);
-  result.at.chain = load_le<std::uint64_t>(whole.data() + 32);
-  result.group = load_le<group_id>(whole.data() + 44);
-  auto config = decode_configuration(whole.subspan(fixed_header_bytes, load_le<std::uint32_t>(whole.data() + 40)));
+  result.block_bytes = load_le<std::uint32_t>(bytes.data() + 12);
+  result.at.epoch = load_le<std::uint64_t>(bytes.data() + 16);
+  result.at.index = load_le<std::uint64_t>(bytes.data() + 24);
+  result.at.chain = load_le<std::uint64_t>(bytes.data() + 32);
+  result.group = load_le<group_id>(bytes.data() + 44);
+  auto config = decode_configuration(bytes.subspan(fixed_header_bytes, load_le<std::uint32_t>(bytes.data() + 40)));
   if (!config) return std::nullopt;
   result.config = std::move(*config);
   return result;

@@ -1,36 +1,4 @@
-// [building material] snapshot_store: a node's snapshots of its state machine, in a directory of their own.
-//
-//   auto store = co_await snapshot_store::open(env, "/var/lib/me/snapshots");
-//   if (const auto newest = store->newest()) restore(*store->read(newest->id.at.index));
-//
-//   auto writer = store->begin(applied, config);       // write one
-//   co_await writer->write(bytes);                     // any number of times
-//   co_await writer->finish();                         // only now is it the newest
-//   co_await store->remove_older(2);                   // and the log may be compacted
-//
-//   auto reader = store->read(index);                  // stream one to a follower
-//   for (auto offset = accepted.offset; offset < reader->info().id.bytes;) {
-//     const bytes_view bytes = reader->chunk(offset);
-//     co_await send(chunk, offset, bytes);
-//     offset += bytes.size();
-//   }
-//
-//   auto receiver = co_await store->receive(offered);  // receive one from a leader
-//   accept_from(receiver->offset());
-//   co_await receiver->write(chunk.offset, chunk.bytes);
-//   if (receiver->complete()) co_await receiver->finish();
-//
-// Neither side holds more than one block in memory. raft/snapshot_format.hpp has the format of the files:
-//
-//   00000000000000000040.snap   the snapshot of all records up to 40: complete, and synced before it got this name (D1)
-//   00000000000000000040.tmp    being written; removed after a crash
-//   00000000000000000040.part   being received: it has its final size and its trailer, which identifies the
-//                               snapshot. The blocks that verify need not be sent again.
-//
-// Guarantees. After finish() a snapshot survives any crash intact, or newest() or the reader reports the damage. A
-// failed sync makes the store read-only (log_failed). A full disk leaves it unchanged.
-//
-// Limits. The store takes no lock; the node's lock covers it. A damaged block is detected only when it is read.
+// A Raft node's snapshots on disk.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -66,6 +34,7 @@ struct snapshot_id {
   friend bool operator==(const snapshot_id&, const snapshot_id&) = default;
 };
 
+/// What the header and the trailer of a snapshot say about it.
 struct snapshot_info {
   snapshot_id id;
   configuration config;           ///< in force at id.at
@@ -73,14 +42,54 @@ struct snapshot_info {
   group_id group = 0;             ///< 0: not known
 };
 
+/// The size of a snapshot's blocks, and how its file is synced.
 struct snapshot_options {
   std::uint32_t block_bytes = 64u << 10;  ///< at most snapshot_format::max_block_bytes
   std::uint64_t sync_bytes = 1u << 20;    ///< sync after this many bytes, so that the log's syncs are not delayed
   sync_on sync_where = sync_on::disk_thread;
 };
 
+/// A node's snapshots of its state machine, in a directory of their own.
+///
+/// @code
+///   auto store = co_await snapshot_store::open(env, "/var/lib/me/snapshots");
+///   if (const auto newest = store->newest()) restore(*store->read(newest->id.at.index));
+///
+///   auto writer = store->begin(applied, config);       // write one
+///   co_await writer->write(bytes);                     // any number of times
+///   co_await writer->finish();                         // only now is it the newest
+///   co_await store->remove_older(2);                   // and the log may be compacted
+///
+///   auto reader = store->read(index);                  // stream one to a follower
+///   for (auto offset = accepted.offset; offset < reader->info().id.bytes;) {
+///     const bytes_view bytes = reader->chunk(offset);
+///     co_await send(chunk, offset, bytes);
+///     offset += bytes.size();
+///   }
+///
+///   auto receiver = co_await store->receive(offered);  // receive one from a leader
+///   accept_from(receiver->offset());
+///   co_await receiver->write(chunk.offset, chunk.bytes);
+///   if (receiver->complete()) co_await receiver->finish();
+/// @endcode
+///
+/// Neither side holds more than one block in memory. raft/snapshot_format.hpp has the format of the files:
+///
+/// @code{.unparsed}
+///   00000000000000000040.snap   the snapshot of all records up to 40: complete, and synced before it got this name
+///   00000000000000000040.tmp    being written; removed after a crash
+///   00000000000000000040.part   being received: it has its final size and its trailer, which identifies the
+///                               snapshot. The blocks that verify need not be sent again.
+/// @endcode
+///
+/// Guarantees. After finish() a snapshot survives any crash intact, or newest() or the reader reports the damage. A
+/// failed sync makes the store read-only (log_failed). A full disk leaves it unchanged.
+///
+/// Limits. The store takes no lock; the node's lock covers it. A damaged block is detected only when it is read.
+///
 /// One writer, one receiver and any number of readers may be active at once. They may outlive the store, and then no
 /// longer change the disk.
+///
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_snapshot_store {
@@ -100,6 +109,7 @@ class basic_snapshot_store {
   static awaitable<std::unique_ptr<basic_snapshot_store>> open(Env& env, std::string directory,
                                                                snapshot_options options = {});
 
+  /// Only open() can call this constructor.
   basic_snapshot_store(passkey, Env& env, std::string directory, const snapshot_options& options)
       : shared_(std::make_shared<shared>(shared{&env, std::move(directory), options, {}, {}})) {}
   basic_snapshot_store(const basic_snapshot_store&) = delete;
@@ -112,9 +122,9 @@ class basic_snapshot_store {
   /// The newest snapshot before `index`: a fallback when a newer one is damaged.
   [[nodiscard]] std::optional<snapshot_info> newest_before(index_t index) const;
 
-  /// Begins the snapshot that covers all records up to `at`, where `config` is in force.
+  /// Begins the snapshot that covers all records up to `last`, where `config` is in force.
   /// @throws log_failed, or the file system's error.
-  std::unique_ptr<writer> begin(position at, configuration config, group_id group = 0);
+  std::unique_ptr<writer> begin(position last, configuration config, group_id group = 0);
 
   /// Opens the snapshot at `index`. @throws corrupt, naming the file; no_such_file_or_directory.
   std::unique_ptr<reader> read(index_t index) const;
@@ -125,10 +135,11 @@ class basic_snapshot_store {
   ///   whole snapshot does not fit.
   awaitable<std::unique_ptr<receiver>> receive(snapshot_id id);
 
-  /// Removes the snapshots older than the newest `keep` good ones, oldest first. @param keep  not 0.
+  /// Removes the snapshots older than the newest `count` good ones, oldest first. @param count  not 0.
   /// @throws log_failed, or the file system's error.
-  awaitable<void> remove_older(std::size_t keep);
+  awaitable<void> remove_older(std::size_t count);
 
+  /// The folder that holds the snapshot files.
   [[nodiscard]] const std::string& directory() const noexcept { return shared_->directory; }
   /// The error of the failed sync, if there was one.
   [[nodiscard]] const error_code& failure() const noexcept { return shared_->failure; }
@@ -181,13 +192,16 @@ extern template class basic_snapshot_store<real::env>;
 template <environment Env>
 class basic_snapshot_store<Env>::file_parts {
  public:
-  file_parts(file_ptr of, std::string path) : file_(std::move(of)), path_(std::move(path)) {}
+  /// Reads nothing yet. `path` names the file in errors.
+  file_parts(file_ptr source, std::string path) : file_(std::move(source)), path_(std::move(path)) {}
 
   enum class verdict { good, bad, incomplete };
 
   /// @param end  how far the file is written.
   verdict load_header(std::uint64_t end, std::uint64_t file_bytes);
+  /// Reads a block into bytes(). @return whether it matches its check.
   [[nodiscard]] bool load_block(std::uint64_t block);
+  /// Reads the end of a file of that size. @return nothing if the trailer is invalid.
   [[nodiscard]] std::optional<snapshot_format::trailer> load_trailer(std::uint64_t file_bytes);
 
   /// The raw bytes of the last loaded part; valid until the next load.
@@ -196,15 +210,21 @@ class basic_snapshot_store<Env>::file_parts {
   [[nodiscard]] std::uint64_t check() const noexcept {
     return load_le<std::uint64_t>(buffer_.data() + buffer_.size() - snapshot_format::check_bytes);
   }
+  /// The result of a successful load_header().
   [[nodiscard]] const snapshot_format::header& header() const noexcept { return header_; }
+  /// The offsets of the blocks, after a successful load_header().
   [[nodiscard]] const snapshot_format::geometry& where() const noexcept { return where_; }
+  /// The open file, which a receiver also writes to.
   [[nodiscard]] const file_ptr& handle() const noexcept { return file_; }
+  /// The name of the file in errors.
   [[nodiscard]] const std::string& path() const noexcept { return path_; }
+  /// Combines the loaded header with the trailer's checksum.
   [[nodiscard]] snapshot_info info(std::uint64_t checksum) const {
     return {{header_.at, where_.file_bytes, checksum}, header_.config, where_.state_bytes(), header_.group};
   }
-  [[nodiscard]] system_error corrupt(const std::string& why) const {
-    return {make_error_code(errc::corrupt), path_ + ": " + why + "; nothing was changed"};
+  /// Makes the error for damage in this file, without throwing it.
+  [[nodiscard]] system_error corrupt(const std::string& reason) const {
+    return {make_error_code(errc::corrupt), path_ + ": " + reason + "; nothing was changed"};
   }
 
  private:
@@ -223,7 +243,8 @@ class basic_snapshot_store<Env>::file_parts {
 template <environment Env>
 class basic_snapshot_store<Env>::writer {
  public:
-  writer(passkey, std::shared_ptr<shared> of, position at, configuration config, group_id group);
+  /// Only basic_snapshot_store::begin() can call this constructor.
+  writer(passkey, std::shared_ptr<shared> store, position last, configuration config, group_id group);
   writer(const writer&) = delete;
   writer& operator=(const writer&) = delete;
   ~writer() {
@@ -265,13 +286,15 @@ class basic_snapshot_store<Env>::writer {
 template <environment Env>
 class basic_snapshot_store<Env>::reader {
  public:
+  /// Only basic_snapshot_store::read() can call this constructor.
   reader(passkey, file_parts parts, snapshot_info info) : parts_(std::move(parts)), info_(std::move(info)) {}
 
+  /// The position, the members and the sizes of the snapshot that is being read.
   [[nodiscard]] const snapshot_info& info() const noexcept { return info_; }
 
-  /// Reads the next bytes of the state. @return their number; less than `into` holds only at the end.
+  /// Reads the next bytes of the state. @return their number; less than `buffer` holds only at the end.
   /// @throws corrupt, naming the file, or the file system's error.
-  std::size_t read(mutable_bytes into);
+  std::size_t read(mutable_bytes buffer);
 
   /// Returns the file's bytes from `offset`, which must be below info().id.bytes, to the end of that block, header or
   /// trailer. Never empty; at most snapshot_format::max_header_bytes, or a block and its check.
@@ -292,14 +315,17 @@ class basic_snapshot_store<Env>::reader {
 template <environment Env>
 class basic_snapshot_store<Env>::receiver {
  public:
-  receiver(passkey, std::shared_ptr<shared> of, const snapshot_id& id);
+  /// Only basic_snapshot_store::receive() can call this constructor.
+  receiver(passkey, std::shared_ptr<shared> store, const snapshot_id& id);
   receiver(const receiver&) = delete;
   receiver& operator=(const receiver&) = delete;
   ~receiver() { of_->receiving = false; }
 
+  /// The snapshot that was offered, against which the arriving bytes are verified.
   [[nodiscard]] const snapshot_id& id() const noexcept { return id_; }
   /// The offset of the next expected byte.
   [[nodiscard]] std::uint64_t offset() const noexcept { return offset_; }
+  /// Whether the whole file has arrived, so that finish() may be called.
   [[nodiscard]] bool complete() const noexcept { return offset_ == id_.bytes; }
   /// The snapshot's group. @pre complete(), and finish() was not called.
   [[nodiscard]] group_id group() const noexcept { return parts_->header().group; }

@@ -1,4 +1,4 @@
-// [building material] The former path of service/thread_client.hpp.
+// The former path of service/thread_client.hpp.
 #pragma once
 
 #include "lockstep/raft/service.hpp"

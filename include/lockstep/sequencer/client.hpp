@@ -1,13 +1,4 @@
-// client: sends messages into a sequencer's order from any process, each once, and reads that order.
-//
-// @code
-//   sequencer::client orders(env, sequencer::client_options("lines", members));
-//   const sequencer::outcome done = co_await orders.say(as_bytes("hello"));    // done.index is its number
-//   sequencer::subscription feed = orders.subscribe(1);
-//   const sequencer::delivered first = co_await feed.next();
-// @endcode
-//
-// The members need a sequencer::gateway. docs/sequencer.md has the guarantees.
+// A sequencer's client in another process.
 #pragma once
 
 #include "lockstep/sequencer/detail/client_sender.hpp"
@@ -15,12 +6,26 @@
 
 namespace lockstep::sequencer {
 
-/// Uses one member at a time, and moves on when that fails or is not ready. It stores nothing durably, so the outcome
-/// of a message is unknown if the process ends before its answer. Destroying it ends its calls as a timeout does.
+/// Sends messages into a sequencer's order from any process, each once, and reads that order.
+///
+/// @code
+///   sequencer::client orders(env, sequencer::client_options("lines", members));
+///   const sequencer::outcome done = co_await orders.say(as_bytes("hello"));    // done.index is its number
+///   sequencer::subscription feed = orders.subscribe(1);
+///   const sequencer::delivered first = co_await feed.next();
+/// @endcode
+///
+/// The members need a sequencer::gateway. docs/sequencer.md has the guarantees.
+///
+/// The client uses one member at a time, and moves on when that fails or is not ready. It stores nothing durably, so
+/// the outcome of a message is unknown if the process ends before its answer. Destroying it ends its calls as a timeout
+/// does.
+///
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_client {
  public:
+  /// Makes a client without waiting for a connection.
   /// @param env  must stay valid until its executor has run its last handler.
   /// @throws invalid_argument: there are no members.
   basic_client(Env& env, client_options options)

@@ -1,4 +1,4 @@
-// [building material] The options of a sequencer's client.
+// The options of a sequencer's client.
 #pragma once
 
 #include "lockstep/base/ids.hpp"
@@ -9,9 +9,11 @@
 
 namespace lockstep::sequencer {
 
+/// The group that a client calls, and the addresses of its members.
 struct client_options {
-  client_options(std::string group, std::map<node_id, address> all)
-      : cluster(std::move(group)), members(std::move(all)) {}
+  /// Sets `cluster` and `members`.
+  client_options(std::string group, std::map<node_id, address> addresses)
+      : cluster(std::move(group)), members(std::move(addresses)) {}
 
   std::string cluster;
   std::map<node_id, address> members;  ///< those with a gateway

@@ -1,4 +1,4 @@
-// [building material] Encodes and decodes the sequencer's messages, without I/O. The transport chooses the framing.
+// Encodes and decodes the sequencer's messages, without I/O. The transport chooses the framing.
 //
 // u64 words, little-endian. `head` holds the message_type in its lowest byte, then the status of `submitted`, then 1
 // for a `records` message that wants an ack, or 2 for the `takeover_answer` of a node that has lost records. Each type
@@ -39,10 +39,11 @@ namespace lockstep::sequencer {
 /// A message encoded for a gather write. parts() points into this object and into the message's payload or records.
 class encoded_message {
  public:
+  /// Encodes the fixed fields, and copies neither the payload nor the records.
   explicit encoded_message(const message& value) noexcept;
   encoded_message(const encoded_message&) = delete;
 
-  /// Valid as long as this and the message's payload or records are.
+  /// The buffers to send as one frame. Valid as long as this and the message's payload or records are.
   [[nodiscard]] std::span<const bytes_view> parts() const noexcept { return parts_; }
 
  private:
@@ -51,10 +52,10 @@ class encoded_message {
 };
 
 /// Decodes a message. For records it verifies the headers, and that the indexes follow `at`.
-/// @param from   the encoded message; the result has views into it.
+/// @param bytes   the encoded message; the result has views into it.
 /// @param owner  keeps the bytes alive, if they must outlive the call that handles the message.
 /// @return nothing if the message is malformed.
-std::optional<message> decode_message(bytes_view from, std::shared_ptr<const void> owner = {});
+std::optional<message> decode_message(bytes_view bytes, std::shared_ptr<const void> owner = {});
 
 // --- implementation
 
@@ -117,13 +118,13 @@ inline encoded_message::encoded_message(const message& value) noexcept {
             value.type == message_type::submit ? value.payload : value.records.bytes()};
 }
 
-inline std::optional<message> decode_message(bytes_view from, std::shared_ptr<const void> owner) {
+inline std::optional<message> decode_message(bytes_view bytes, std::shared_ptr<const void> owner) {
   bool good = true;
   const auto take = [&](std::uint64_t& word) {
-    good = good && from.size() >= sizeof word;
+    good = good && bytes.size() >= sizeof word;
     if (!good) return;
-    word = load_le<std::uint64_t>(from.data());
-    from = from.subspan(sizeof word);
+    word = load_le<std::uint64_t>(bytes.data());
+    bytes = bytes.subspan(sizeof word);
   };
   std::uint64_t head = 0;
   take(head);
@@ -141,13 +142,13 @@ inline std::optional<message> decode_message(bytes_view from, std::shared_ptr<co
   detail::for_each_word(value, take);
   if (!good || !detail::is_valid(value)) return std::nullopt;
   if (value.type == message_type::submit) {
-    value.payload = from;
-  } else if (!from.empty()) {
+    value.payload = bytes;
+  } else if (!bytes.empty()) {
     if (value.type != message_type::records) return std::nullopt;
     constexpr auto all = std::numeric_limits<std::size_t>::max();
-    const record_walk walk = walk_records(from, value.at.index + 1, std::numeric_limits<index_t>::max(), all);
-    if (walk.bytes != from.size()) return std::nullopt;
-    value.records = record_batch(from, value.at.index + 1, walk.next - 1, std::move(owner));
+    const record_walk walk = walk_records(bytes, value.at.index + 1, std::numeric_limits<index_t>::max(), all);
+    if (walk.bytes != bytes.size()) return std::nullopt;
+    value.records = record_batch(bytes, value.at.index + 1, walk.next - 1, std::move(owner));
   }
   return value;
 }

@@ -1,46 +1,4 @@
-// [building material] core: one node's part in a total order of messages that one leader assigns, as a pure state
-// machine: no I/O, no clock, no suspension.
-//
-//   sequencer::core<log_type> core(options, log, stored, now);
-//   for (each record after stored.delivered) core.replay(record);
-// the election chose this node
-// the election chose another node
-// a local client submits a message
-// a message from another node arrived
-// core.deadline() has passed
-// log.acked() has advanced
-//
-// Every input returns its effects. The driver performs them in the order in which `effects` lists them, and finishes
-// before the next input. It reads the messages to deliver from the log, up to the index in the effects.
-//
-// The leader numbers messages 1, 2, 3… A message's number is its record's index, and the record's `position` identifies
-// the whole order up to it. A new leader continues the numbering after a takeover: it asks the others where their logs
-// end, which also makes them reject older leaders, and adopts the longest order of the latest epoch. Nodes with
-// conflicting records truncate them. (This is the recovery of Zab: Junqueira, Reed, Serafini, "Zab: High-performance
-// broadcast for primary-backup systems", DSN 2011. The bully election and the fixed sequencer are textbook algorithms.)
-//
-// Guarantees: every node delivers messages in the order of their numbers, without gaps. It delivers each (sender, n)
-// once, and a sender's messages in the order of n. A delivered message is durable locally. A leader of an older epoch
-// changes nothing. A resubmitted message keeps its number.
-//
-// With quorum_acks, a message is delivered and answered as ordered only when it is durable on a majority. Every
-// surviving member therefore delivers it under the same number, whichever nodes crash (uniform total order).
-//
-// A node that has lost records (hard_state::lost) counts in no takeover's majority until a leader has refilled it.
-// With quorum_acks, neither does a node that has never held an order, unless no answering node has. Only if all members
-// answer, the best order among them is adopted whatever they have lost. An older copy of a log looks like one that
-// lags, so a takeover also waits for each member that the driver reports as reachable.
-//
-// Limits:
-//   - The election must provide the leader and its unique epoch. With quorum_acks, only one of two competing leaders
-//     can deliver, whatever their epochs. Without it, each side of a partition continues alone.
-//   - Without quorum_acks, an acknowledged message may be durable only on the leader. It is lost if the next leader
-//     cannot find it within takeover_limit. Its number is then reused, and nodes that have delivered it roll back
-//     (effects::taken_back).
-//   - An unanswered submission may be lost. Submit it again, at any node, with the same n.
-//   - Senders expire: see sender_limits. An expired sender's messages are refused, never ordered twice.
-//   - A node that is far behind, or needs compacted records, must use catch-up (effects::catch_up).
-//   - The members cannot change.
+// A total order of messages that one leader assigns, as a pure state machine.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -73,9 +31,10 @@ namespace lockstep::sequencer {
 
 using lockstep::core_log;
 
+/// A node's part in the order at one moment.
 enum class role : std::uint8_t {
   follower,
-  taking_over,  ///< elected, and still recovering the existing order
+  taking_over,  ///< elected, and still adopting the existing order
   leader,
   retired,  ///< inactive: the driver must replace the core, as the last effects describe
 };
@@ -91,6 +50,7 @@ struct hard_state {
   friend bool operator==(const hard_state&, const hard_state&) = default;
 };
 
+/// One node's identity, the members, the rule for acknowledgements, and the sequencer's timeouts and limits.
 struct core_options {
   node_id id = 0;
   std::uint64_t seed = 0;  ///< randomizes the waits; must differ between nodes
@@ -150,6 +110,7 @@ struct effects {
   /// If true, the first message of records in `send` answers a fetch. Other such messages may be merged.
   bool answers_fetch = false;
 
+  /// Empties all fields, and keeps the vectors' memory for the next input.
   void clear() {
     truncate.reset();
     append.clear();
@@ -165,11 +126,58 @@ struct effects {
   }
 };
 
-/// See the top of this file. Thread safety: none.
+/// One node's part in a total order of messages that one leader assigns. It is a pure state machine without I/O, clock
+/// or suspension. sequencer::basic_node runs it on a log.
+///
+/// @code
+///   sequencer::core<log_type> core(options, log, stored, now);
+///   for (each record after stored.delivered) core.replay(record);
+/// the election chose this node
+/// the election chose another node
+/// a local client submits a message
+/// a message from another node arrived
+/// core.deadline() has passed
+/// log.acked() has advanced
+/// @endcode
+///
+/// Every input returns its effects. The driver performs them in the order in which `effects` lists them, and finishes
+/// before the next input. It reads the messages to deliver from the log, up to the index in the effects.
+///
+/// The leader numbers messages 1, 2, 3… A message's number is its record's index, and the record's `position`
+/// identifies the whole order up to it. A new leader continues the numbering after a takeover: it asks the others where
+/// their logs end, which also makes them reject older leaders, and adopts the longest order of the latest epoch. Nodes
+/// with conflicting records truncate them. (This is the recovery of Zab: Junqueira, Reed, Serafini, "Zab:
+/// High-performance broadcast for primary-backup systems", DSN 2011. The bully election and the fixed sequencer are
+/// textbook algorithms.)
+///
+/// Guarantees: every node delivers messages in the order of their numbers, without gaps. It delivers each (sender, n)
+/// once, and a sender's messages in the order of n. A delivered message is durable locally. A leader of an older epoch
+/// changes nothing. A resubmitted message keeps its number.
+///
+/// With quorum_acks, a message is delivered and answered as ordered only when it is durable on a majority. Every
+/// surviving member therefore delivers it under the same number, whichever nodes crash (uniform total order).
+///
+/// A node that has lost records (hard_state::lost) counts in no takeover's majority until a leader has repaired it.
+/// With quorum_acks, neither does a node that has never held an order, unless no answering node has. Only if all
+/// members answer, the best order among them is adopted whatever they have lost. An older copy of a log looks like one
+/// that lags, so a takeover also waits for each member that the driver reports as reachable.
+///
+/// Limits:
+///   - The election must provide the leader and its unique epoch. With quorum_acks, only one of two competing leaders
+///     can deliver, whatever their epochs. Without it, each side of a partition continues alone.
+///   - Without quorum_acks, an acknowledged message may be durable only on the leader. It is lost if the next leader
+///     cannot find it within takeover_limit. Its number is then reused, and nodes that have delivered it roll back
+///     (effects::taken_back).
+///   - An unanswered submission may be lost. Submit it again, at any node, with the same n.
+///   - Senders expire: see sender_limits. An expired sender's messages are refused, never ordered twice.
+///   - A node that is far behind, or needs compacted records, must use catch-up (effects::catch_up).
+///   - The members cannot change.
+///
+/// Thread safety: none.
 template <core_log Log>
 class core {
  public:
-  /// `log` must outlive the core.
+  /// Starts as a follower from the stored state. `log` must outlive the core.
   core(const core_options& options, Log& log, stored_state stored, instant now);
   core(const core&) = delete;
   core& operator=(const core&) = delete;
@@ -199,17 +207,18 @@ class core {
 
   /// Submits a message. The answer appears in effects.answers, now or later. It may never appear, because messages to
   /// and from the leader can be lost.
-  const effects& submit(const submission& in, instant now);
-  /// Handles a message. `in.to` must be this node.
-  const effects& receive(const message& in, instant now);
+  const effects& submit(const submission& request, instant now);
+  /// Handles a message. `incoming.to` must be this node.
+  const effects& receive(const message& incoming, instant now);
   /// Reports that log.acked() may have advanced.
   const effects& persisted(instant now);
   /// Advances the time. Call it at deadline(); extra calls are harmless.
   const effects& tick(instant now);
   /// Names the members for which a takeover waits, up to five takeover limits, although it has enough answers.
   void set_reachable(quorums::id_set members) { reachable_ = std::move(members); }
-  /// Reports that a long message to or from `other` made progress at `when`. That is no silence. Call it before tick().
-  void note_transfer(node_id other, instant when);
+  /// Reports that a long message to or from `other` made progress at `moment`. That is no silence. Call it before
+  /// tick().
+  void note_transfer(node_id other, instant moment);
   /// Reports a new connection with `other`. The next tick() repeats the fetches that the old one may have lost.
   void note_reconnection(node_id other) noexcept {
     if (other == source() && comparison_.fetch_due) comparison_.fetch_due = now_;
@@ -223,6 +232,7 @@ class core {
 
   /// From now on only confirm_delivery() delivers.
   void pace_delivery() noexcept { is_paced_ = true; }
+  /// The last message that may be delivered: the leader has released it, and it is durable here.
   [[nodiscard]] index_t deliverable() const noexcept;
   /// The leader has released the messages up to here, which this node may still lack.
   [[nodiscard]] index_t bound() const noexcept { return bound_; }
@@ -231,20 +241,27 @@ class core {
 
   // --- accessors
 
+  /// The role after the last input. An elected node is taking_over until it has adopted the existing order.
   [[nodiscard]] sequencer::role role() const noexcept;
+  /// This node's core_options::id.
   [[nodiscard]] node_id id() const noexcept { return options_.id; }
+  /// The latest epoch that this node has entered. It rejects messages of older ones.
   [[nodiscard]] epoch_t epoch() const noexcept { return hard_.epoch; }
+  /// The state that is durable once the last effects are performed.
   [[nodiscard]] const hard_state& hard() const noexcept { return hard_; }
-  /// Returns 0 if no leader is known.
+  /// The leader as far as this node knows, or 0 if it knows none.
   [[nodiscard]] node_id leader() const noexcept;
+  /// The number of the last delivered message. It never decreases.
   [[nodiscard]] index_t delivered() const noexcept { return delivered_; }
-  /// The same, but it includes the deliveries before a restart: see stored_state::certain.
+  /// Like delivered(), but it includes the deliveries before a restart: see stored_state::certain.
   [[nodiscard]] index_t ever_delivered() const noexcept { return std::max(delivered_, certain_); }
   /// The log time of the last message that this node delivered.
   [[nodiscard]] std::uint64_t log_time_ns() const noexcept { return senders_.time_ns(); }
   /// The log time of the last message in the log, delivered or not.
   [[nodiscard]] std::uint64_t last_time_ns() const;
+  /// The table that detects repeated submissions. Store it with the application's state as of delivered().
   [[nodiscard]] const sender_table& senders() const noexcept { return senders_; }
+  /// The size of the records after delivered(); see core_options::max_undelivered_bytes.
   [[nodiscard]] std::uint64_t undelivered_bytes() const noexcept { return undelivered_bytes_; }
   /// The size of the records that are held back because they arrived out of order.
   [[nodiscard]] std::uint64_t held_bytes() const noexcept { return held_.bytes(); }
@@ -267,6 +284,7 @@ class core {
     node_id leader = 0;
   };
   struct taking_over {
+    /// Another member's answer to the takeover.
     struct member {
       node_id id = 0;
       epoch_t accepted = 0;
@@ -281,6 +299,7 @@ class core {
     instant until{};
   };
   struct leading {
+    /// The leader's view of a follower.
     struct peer {
       node_id id = 0;
       index_t acked = 0;

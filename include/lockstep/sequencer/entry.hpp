@@ -1,4 +1,4 @@
-// [building material] entry: a sender's message as the log stores it. Pure.
+// entry: a sender's message as the log stores it. Pure.
 //
 //   payload of a data_record or session_record, little-endian; the record's index is the message's number
 //     | sender u64 | n u64 | time_ns u64 | the message's own bytes, up to the end |
@@ -18,6 +18,7 @@ namespace lockstep::sequencer {
 /// Identifies one incarnation of a client. A client that has lost track of its submissions must take a new id.
 using sender_id = std::uint64_t;
 
+/// A sender's message as the log stores it. `sender` and `n` identify it across retries.
 struct entry {
   sender_id sender = 0;
   std::uint64_t n = 0;  ///< the sender numbers its messages 1, 2, 3…
@@ -28,6 +29,7 @@ struct entry {
 
 inline constexpr std::size_t entry_head_bytes = 24;
 
+/// Whether a record of this kind holds an entry.
 constexpr bool is_message(record_kind kind) noexcept { return kind == data_record || kind == session_record; }
 
 /// Encodes the fields before the payload.

@@ -1,8 +1,4 @@
-// [building material] gateway: lets the clients of sequencer/client.hpp send and subscribe through a member.
-//
-//   const auto member = co_await sequencer::member::open(env, options);
-//   sequencer::gateway clients(*member);
-//   co_await serve(env, where, *member, clients);
+// Serves a sequencer's clients on a member.
 #pragma once
 
 #include "lockstep/sequencer/detail/client_calls.hpp"
@@ -10,21 +6,33 @@
 
 namespace lockstep::sequencer {
 
-/// A part for serve(). Any process that can connect may send, and may read the whole order.
+/// Lets a sequencer::basic_client send and subscribe through a member. Pass it to serve() beside that member:
+///
+/// @code
+///   const auto member = co_await sequencer::member::open(env, options);
+///   sequencer::gateway clients(*member);
+///   co_await serve(env, where, *member, clients);
+/// @endcode
+///
+/// Any process that can connect may send, and may read the whole order.
+///
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_gateway {
  public:
-  /// @param served  outlives this, and this outlives its server.
-  explicit basic_gateway(basic_member<Env>& served);
+  /// Prepares the clients' rpc methods.
+  /// @param local_member  outlives this, and this outlives its server.
+  explicit basic_gateway(basic_member<Env>& local_member);
   basic_gateway(const basic_gateway&) = delete;
 
+  /// The server's handshake options: the member's cluster and id. serve() calls it.
   [[nodiscard]] channel_options hello() const {
     channel_options made;
     made.cluster = member_.options_.cluster;
     made.node = member_.options_.id;
     return made;
   }
+  /// Registers the clients' connections with a server. serve() calls it.
   void serve_on(basic_server<Env>& port) { port.on(detail::client_calls::purpose, service_); }
 
  private:
@@ -54,7 +62,7 @@ using gateway = basic_gateway<real::env>;
 // --- implementation
 
 template <environment Env>
-basic_gateway<Env>::basic_gateway(basic_member<Env>& served) : member_(served) {
+basic_gateway<Env>::basic_gateway(basic_member<Env>& local_member) : member_(local_member) {
   namespace calls = detail::client_calls;
   service_.on(calls::log_time, [this](rpc_nothing) { return log_time(); });
   service_.on(calls::watch_readiness, [this](rpc_nothing, rpc_writer<rpc_nothing>&) { return watch_readiness(); });
@@ -121,6 +129,8 @@ void basic_gateway<Env>::require_in_order(const position& last) const {
   throw rpc_error(detail::client_calls::diverged, "message " + std::to_string(last.index) + " has left the order");
 }
 
+// Doxygen takes the handler of a function-try-block for another function.
+/// @cond
 template <environment Env>
 auto basic_gateway<Env>::read_after(index_t last, read_place& place) const -> batch try {
   if (place.next != last + 1) {
@@ -140,5 +150,6 @@ auto basic_gateway<Env>::read_after(index_t last, read_place& place) const -> ba
   if (error.code() == errc::corrupt) member_.node().suspect(last + 1);
   throw;
 }
+/// @endcond
 
 }  // namespace lockstep::sequencer

@@ -1,4 +1,4 @@
-// [building material] holdback: buffers records that arrived out of order. Pure.
+// holdback: buffers records that arrived out of order. Pure.
 #pragma once
 
 #include "lockstep/base/ids.hpp"
@@ -17,15 +17,17 @@ namespace lockstep::sequencer {
 /// node must fetch again.
 class holdback {
  public:
+  /// A run of consecutive records that cannot be appended yet.
   struct held {
     position at;  ///< the position before the first record
     record_batch records;
   };
 
+  /// Starts empty. `max_bytes` limits the total size of the records.
   explicit holdback(std::uint64_t max_bytes) noexcept : max_bytes_(max_bytes) {}
 
-  /// `records` must not be empty, and must follow `at`.
-  void add(const position& at, const record_batch& records);
+  /// Keeps a copy of records that arrived early. `records` must not be empty, and must follow `previous`.
+  void add(const position& previous, const record_batch& records);
 
   /// Passes `take` each batch that continues a log ending at `last`, in order. `take` returns the new last index.
   /// Batches that the log already covers are dropped.
@@ -38,8 +40,11 @@ class holdback {
     drop(waiting_.begin(), next);
   }
 
+  /// The batches in index order. The gaps between them are what the node must fetch.
   [[nodiscard]] const std::vector<held>& waiting() const noexcept { return waiting_; }
+  /// The total size of the held records.
   [[nodiscard]] std::uint64_t bytes() const noexcept { return bytes_; }
+  /// Drops all records without releasing them.
   void clear() noexcept;
 
  private:

@@ -1,17 +1,4 @@
-// member: a complete node of a group that delivers all senders' messages in one order. It assembles the connections,
-// the election and the sequencer.
-//
-// @code
-//   struct printer final : sequencer::receiver {
-//     void deliver(const sequencer::delivered& next) override { std::cout << as_text(next.message.payload) << '\n'; }
-//   } out;
-//   sequencer::member_options options("lines", 1, {{1, address("10.0.0.1:5001")}, {2, address("10.0.0.2:5001")}, …});
-//   const auto member = co_await sequencer::member::open(env, options, out);
-//   group.spawn(serve(env, *member, options.members.at(1)));
-//   const sequencer::outcome done = co_await member->say(as_bytes("hello"), 5s);    // ordered exactly once
-// @endcode
-//
-// docs/sequencer.md has the guarantees, and the cost of each option.
+// A complete node of a group that delivers all senders' messages in one order.
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
@@ -45,16 +32,19 @@ namespace lockstep::sequencer {
 /// The application around a member. Unlike a plain program, it leaves the sending to the member.
 class receiver : public program {
  public:
+  /// Is never called, because the member sends over its own connections.
   bool post(const message&) final { return false; }
   /// The election has a new result, which the member is about to follow.
-  virtual void elected(const election::leadership& now) { (void)now; }
+  virtual void elected(const election::leadership& current) { (void)current; }
 };
 
+/// The group, this node's place in it, its guarantees and its timeouts.
 struct member_options {
-  // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
+  /// Sets the defaults. The struct is no aggregate, because g++ 12 destroys those twice in expressions with co_await.
   member_options() {}
-  member_options(std::string group, node_id which, std::map<node_id, address> all)
-      : cluster(std::move(group)), id(which), members(std::move(all)) {}
+  /// Sets `cluster`, `id` and `members`, which are all that a member needs.
+  member_options(std::string group, node_id own_id, std::map<node_id, address> addresses)
+      : cluster(std::move(group)), id(own_id), members(std::move(addresses)) {}
 
   std::string cluster;  ///< the same on every member
   node_id id = 0;
@@ -92,7 +82,22 @@ class basic_gateway;
 template <environment Env>
 class basic_state_member;
 
-/// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
+/// A complete node of a group that delivers all senders' messages in one order. It assembles the connections, the
+/// election and the sequencer.
+///
+/// @code
+///   struct printer final : sequencer::receiver {
+///     void deliver(const sequencer::delivered& next) override { std::cout << as_text(next.message.payload) << '\n'; }
+///   } out;
+///   sequencer::member_options options("lines", 1, {{1, address("10.0.0.1:5001")}, {2, address("10.0.0.2:5001")}, …});
+///   const auto member = co_await sequencer::member::open(env, options, out);
+///   group.spawn(serve(env, *member, options.members.at(1)));
+///   const sequencer::outcome done = co_await member->say(as_bytes("hello"), 5s);    // ordered exactly once
+/// @endcode
+///
+/// docs/sequencer.md has the guarantees, and the cost of each option.
+///
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_member : program, order_route {
  public:
@@ -101,10 +106,12 @@ class basic_member : program, order_route {
   using elector_type = election::basic_elector<Env>;
   using membership_type = membership::basic_node<Env>;
 
-  /// @param env, to, state  outlive the member. @throws what basic_node::open() and basic_elector::open() throw;
-  ///   wrong_cluster also if the directory was written with other members or stronger guarantees.
+  /// Opens or creates the directory. Messages are delivered to `application` once the member runs.
+  /// @param env, application, state  outlive the member.
+  /// @throws what basic_node::open() and basic_elector::open() throw; wrong_cluster also if the directory was written
+  ///   with other members or stronger guarantees.
   /// Cancellation: closes what it has opened, and throws operation_aborted.
-  static awaitable<std::unique_ptr<basic_member>> open(Env& env, member_options options, receiver& to,
+  static awaitable<std::unique_ptr<basic_member>> open(Env& env, member_options options, receiver& application,
                                                        detail::kept_state<Env>* state = nullptr);
   /// For a member that only serves clients; see sequencer/gateway.hpp.
   static awaitable<std::unique_ptr<basic_member>> open(Env& env, member_options options) {
@@ -119,7 +126,7 @@ class basic_member : program, order_route {
   /// The server's handshake options: this member's identity and admission rule. They must not outlive the member.
   [[nodiscard]] channel_options hello() const { return data_->hello(); }
   /// Registers the member's connections with a server. Call it before the server runs.
-  void serve_on(basic_server<Env>& by);
+  void serve_on(basic_server<Env>& port);
 
   /// Takes part until close(). Call it once. @throws the reason for a stop, such as a refusal by the others.
   /// Cancellation: ends it; close() must still be called.
@@ -135,26 +142,30 @@ class basic_member : program, order_route {
   /// @throws system_error: record_too_large. Cancellation: as a timeout.
   awaitable<outcome> say(bytes_view payload, duration limit = duration::max());
 
-  /// A deposed leader notices late.
+  /// Whether this member believes that it leads. A deposed leader notices late.
   [[nodiscard]] bool leads() const { return !gate_.is_closed() && ordering_->core().role() == role::leader; }
   /// Why clients should use another member. Empty: this one is ready.
   [[nodiscard]] std::string not_ready() const {
     return gate_.is_closed() ? "this node is closed" : ordering_->status().not_ready;
   }
-  /// Prometheus text; docs/embedding.md has the names.
+  /// The member's metrics in Prometheus' text format; docs/embedding.md has the names.
   [[nodiscard]] std::string metrics_text() const {
     return metrics(not_ready(), false).text_with(vitals_of(env_, ordering_->log().directory()));
   }
 
+  /// The sequencer node underneath, for its status and its log.
   [[nodiscard]] node_type& node() noexcept { return *ordering_; }
+  /// The sequencer node underneath, for inspection.
   [[nodiscard]] const node_type& node() const noexcept { return *ordering_; }
+  /// The election that chooses the leader. The member passes its results to node().
   [[nodiscard]] elector_type& elector() noexcept { return *elector_; }
+  /// The election that chooses the leader, for inspection.
   [[nodiscard]] const elector_type& elector() const noexcept { return *elector_; }
   /// Connections for the election, and for other small messages.
   [[nodiscard]] mesh_type& nodes() noexcept { return nodes_; }
   /// Connections for messages.
   [[nodiscard]] mesh_type& data() noexcept { return *data_; }
-  /// Null without member_options::belonging.
+  /// The membership node, which finds the other members through seeds. Null without member_options::belonging.
   [[nodiscard]] membership_type* belonging() noexcept { return membership_ ? &*membership_ : nullptr; }
   /// The members that it still waits for before the first election.
   [[nodiscard]] const std::vector<node_id>& waits_for() const noexcept { return missing_; }
@@ -330,13 +341,14 @@ quorums::majority basic_member<Env>::all_members() const {
 }
 
 template <environment Env>
-awaitable<std::unique_ptr<basic_member<Env>>> basic_member<Env>::open(Env& env, member_options options, receiver& to,
+awaitable<std::unique_ptr<basic_member<Env>>> basic_member<Env>::open(Env& env, member_options options,
+                                                                      receiver& application,
                                                                       detail::kept_state<Env>* state) {
   if (!options.members.contains(options.id)) {
     throw std::invalid_argument("node " + std::to_string(options.id) + " is no member of " + options.cluster);
   }
   if (options.directory.empty()) options.directory = options.cluster + "-" + std::to_string(options.id);
-  std::unique_ptr<basic_member> made(new basic_member(env, std::move(options), to));
+  std::unique_ptr<basic_member> made(new basic_member(env, std::move(options), application));
   made->state_ = state;
   co_await made->open_node(state);
   co_await lockstep::detail::close_on_failure(made->open_elector(), made->ordering_->close());
@@ -449,12 +461,12 @@ lockstep::detail::member_metrics basic_member<Env>::metrics(const std::string& w
 }
 
 template <environment Env>
-void basic_member<Env>::serve_on(basic_server<Env>& by) {
+void basic_member<Env>::serve_on(basic_server<Env>& port) {
   using lockstep::detail::serve_members;
   const std::size_t members = options_.members.size();
-  serve_members(by, "mesh", members, [this](basic_channel<Env>& from) { return nodes_.serve(from); });
-  serve_members(by, "data", members, [this](basic_channel<Env>& from) { return data_->serve(from); });
-  serve_members(by, catch_up_purpose, members, [this](basic_channel<Env>& from) { return ordering_->serve(from); });
+  serve_members(port, "mesh", members, [this](basic_channel<Env>& from) { return nodes_.serve(from); });
+  serve_members(port, "data", members, [this](basic_channel<Env>& from) { return data_->serve(from); });
+  serve_members(port, catch_up_purpose, members, [this](basic_channel<Env>& from) { return ordering_->serve(from); });
 }
 
 template <environment Env>

@@ -1,4 +1,4 @@
-// [building material] The messages between the nodes of a sequencer, and between a node and its clients. Plain data.
+// The messages between the nodes of a sequencer, and between a node and its clients. Plain data.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -15,6 +15,7 @@ namespace lockstep::sequencer {
 
 using lockstep::instant;
 
+/// The kinds of sequencer messages. The numbers are sent between nodes.
 enum class message_type : std::uint8_t {
   takeover = 1,         ///< a new leader fences older leaders and asks where the receiver's log ends
   takeover_answer = 2,  ///< accepts the new leader and reports the end of the log
@@ -62,10 +63,12 @@ struct outcome {
   std::optional<submit_status> status;
   index_t index = 0;  ///< ordered: its number
 
+  /// Whether the message is in the order under the number `index`. False does not prove that it is absent: see
+  /// `status`.
   [[nodiscard]] bool ordered() const noexcept { return status == submit_status::ordered; }
 };
 
-/// Each field lists the message types that use it. It is zero in the others.
+/// A message between two nodes. Each field lists the message types that use it. It is zero in the others.
 struct message {
   message_type type = message_type::records;
   node_id from = 0;

@@ -1,35 +1,4 @@
-// [building material] node: a member of a group that delivers all senders' messages in one order. Runs the sequencer
-// core on a log. sequencer/core.hpp has the guarantees. sequencer/member.hpp assembles a node with its connections and
-// election.
-//
-//   struct chat final : sequencer::program {
-//     void deliver(const sequencer::delivered& next) override { … }
-//     bool post(const sequencer::message& of) override {
-//       return mesh.post(of.to, static_cast<std::uint8_t>(mesh_kind::sequencer), 0, encoded_message(of).parts());
-//     }
-//     mesh_link link_to(node_id other) const override { return mesh.link_to(other); }
-//   };
-//   sequencer::node_options options;
-//   options.core.id = 1;
-//   options.cluster = "chat";
-//   options.directory = "/var/lib/chat";
-//   options.members = {{1, "10.0.0.1:5001"}, {2, "10.0.0.2:5001"}, {3, "10.0.0.3:5001"}};
-//   auto node = co_await sequencer::node::open(env, options, program);
-//   mesh.on(mesh_kind::sequencer, [&](node_id from, const frame_view& frame) { return node->hear(from, frame); });
-//   mesh.on_renewal([&](node_id other) { node->reconnected(other); });
-//   server.on(sequencer::catch_up_purpose, [&](lockstep::channel& from) { return node->serve(from); });
-//   group.spawn(node->run());
-//   ...
-//   node->lead(epoch);  or  node->follow(leader, epoch);   // the election's result; leader 0: there is none
-//   const sequencer::outcome done = co_await node->submit(message, 2s);
-//
-// The node owns only the connections for catching up: messages leave through program::post() and arrive through hear().
-// It refuses submissions while it waits for its disk, catches up, or backs off after damaged records.
-//
-// It rereads its log, and repairs damaged records from the other members, also in open().
-//
-// Limits, besides those of the core: a program that forgets its last message gets messages again (see
-// node_options::has). Only sequencer/state_member.hpp compacts the log.
+// A sequencer node without connections or an election of its own.
 #pragma once
 
 #include "lockstep/driver/driver.hpp"
@@ -63,15 +32,19 @@ struct lockstep::node_storage::state_layout<lockstep::sequencer::hard_state> {
   static constexpr std::uint64_t lost_bit = std::uint64_t{1} << 63;
   using words = std::array<std::uint64_t, 3>;
 
-  static words encode(const sequencer::hard_state& of) noexcept {
-    return {of.epoch, of.leader, of.accepted | (of.lost ? lost_bit : 0)};
+  /// The words that the state file stores.
+  static words encode(const sequencer::hard_state& value) noexcept {
+    return {value.epoch, value.leader, value.accepted | (value.lost ? lost_bit : 0)};
   }
-  static sequencer::hard_state decode(const words& from) noexcept {
-    return {from[0], from[1], from[2] & ~lost_bit, (from[2] & lost_bit) != 0};
+  /// The inverse of encode().
+  static sequencer::hard_state decode(const words& fields) noexcept {
+    return {fields[0], fields[1], fields[2] & ~lost_bit, (fields[2] & lost_bit) != 0};
   }
-  static bool may_follow(const sequencer::hard_state& next, const sequencer::hard_state& now) noexcept {
-    const bool same_epoch = next.epoch == now.epoch && (now.leader == 0 || next.leader == now.leader);
-    return (next.epoch > now.epoch || same_epoch) && (next.accepted >= now.accepted || next.lost);
+  /// Whether `next` may replace `current`. The epoch never falls and keeps its leader, and `accepted` falls only with a
+  /// loss.
+  static bool may_follow(const sequencer::hard_state& next, const sequencer::hard_state& current) noexcept {
+    const bool same_epoch = next.epoch == current.epoch && (current.leader == 0 || next.leader == current.leader);
+    return (next.epoch > current.epoch || same_epoch) && (next.accepted >= current.accepted || next.lost);
   }
 };
 /// The earlier name of this layout.
@@ -84,7 +57,42 @@ namespace lockstep::sequencer {
 template <environment Env>
 class basic_member;
 
-/// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
+/// A node of a group that delivers all senders' messages in one order. It runs sequencer::core, which has the
+/// guarantees, on a log. Most programs use sequencer::basic_member, which assembles a node with its connections and its
+/// election. A program that has its own does this:
+///
+/// @code
+///   struct chat final : sequencer::program {
+///     void deliver(const sequencer::delivered& next) override { … }
+///     bool post(const sequencer::message& out) override {
+///       return mesh.post(out.to, static_cast<std::uint8_t>(mesh_kind::sequencer), 0, encoded_message(out).parts());
+///     }
+///     mesh_link link_to(node_id other) const override { return mesh.link_to(other); }
+///   };
+///   sequencer::node_options options;
+///   options.core.id = 1;
+///   options.cluster = "chat";
+///   options.directory = "/var/lib/chat";
+///   options.members = {{1, "10.0.0.1:5001"}, {2, "10.0.0.2:5001"}, {3, "10.0.0.3:5001"}};
+///   auto node = co_await sequencer::node::open(env, options, program);
+///   mesh.on(mesh_kind::sequencer, [&](node_id from, const frame_view& frame) { return node->hear(from, frame); });
+///   mesh.on_renewal([&](node_id other) { node->reconnected(other); });
+///   server.on(sequencer::catch_up_purpose, [&](lockstep::channel& from) { return node->serve(from); });
+///   group.spawn(node->run());
+///   ...
+///   node->lead(epoch);  or  node->follow(leader, epoch);   // the election's result; leader 0: there is none
+///   const sequencer::outcome done = co_await node->submit(message, 2s);
+/// @endcode
+///
+/// The node owns only the connections for catching up: messages leave through program::post() and arrive through
+/// hear(). It refuses submissions while it waits for its disk, catches up, or backs off after damaged records.
+///
+/// It rereads its log, and repairs damaged records from the other members, also in open().
+///
+/// Limits, besides those of the core: a program that forgets its last message gets messages again (see
+/// node_options::has). Only sequencer/state_member.hpp compacts the log.
+///
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_node : lockstep::detail::core_host<effects> {
  public:
@@ -94,20 +102,24 @@ class basic_node : lockstep::detail::core_host<effects> {
   struct log_view {
     log_type* log = nullptr;
 
+    /// The position before the first record that is kept.
     [[nodiscard]] position base() const { return log->base(); }
+    /// The last record, which may not be durable yet.
     [[nodiscard]] position last() const { return log->last(); }
+    /// The last record that the log has acknowledged under its sync policy.
     [[nodiscard]] position acked() const { return log->acked(); }
+    /// The position of a record, or nothing if `index` is outside the log.
     [[nodiscard]] std::optional<position> position_at(index_t index) { return log->position_at(index); }
   };
   using core_type = sequencer::core<log_view>;
 
   /// Opens or creates the directory. Does not call the program. If the log is damaged, it waits for the other members'
   /// copies for up to ten takeover limits, and listens at its own address meanwhile: see catchup/mend.hpp.
-  /// @param env, around, state  outlive the node.
+  /// @param env, application, state  outlive the node.
   /// @throws system_error: wrong_cluster, wrong_node (the directory is another node's), log_locked (the text names the
   ///   holder's pid), corrupt (no member has helped), or the file system's error.
   /// Cancellation: closes what it has opened, and throws operation_aborted.
-  static awaitable<std::unique_ptr<basic_node>> open(Env& env, node_options options, program& around,
+  static awaitable<std::unique_ptr<basic_node>> open(Env& env, node_options options, program& application,
                                                      detail::kept_state<Env>* state = nullptr);
   basic_node(const basic_node&) = delete;
   basic_node& operator=(const basic_node&) = delete;
@@ -138,35 +150,35 @@ class basic_node : lockstep::detail::core_host<effects> {
   /// Names the members to which the program has a connection. A takeover waits for their answers.
   void set_reachable(const quorums::id_set& members) { core_->set_reachable(reachable_ = members); }
   /// Tells why the election has no leader, for node_status::not_ready. Empty: it has one, or no reason is known.
-  void explain_no_leader(std::string why) { why_no_leader_ = std::move(why); }
+  void explain_no_leader(std::string reason) { why_no_leader_ = std::move(reason); }
 
   // --- messages
 
   /// Receives a frame that another node's program has posted. Fits a mesh's handler. Never suspends.
   /// @throws system_error: malformed. The frame has no effect; close its connection.
-  awaitable<void> hear(node_id from, const frame_view& frame);
-  /// Receives a decoded message. @param of  is copied if the node must keep it.
-  void receive(const message& of);
+  awaitable<void> hear(node_id sender, const frame_view& frame);
+  /// Receives a decoded message. @param incoming  is copied if the node must keep it.
+  void receive(const message& incoming);
   /// Reports a new connection to or from `other`. The node repeats the requests that the old one may have lost.
   void reconnected(node_id other);
 
   /// Submits a message for ordering, on any node. If the leader changes before the outcome is known, the node submits
   /// it to the new leader too. It then retries while that one takes over, and never reports a refusal: the outcome is
   /// ordered or unknown. sequencer/session.hpp numbers and retries the messages of one sender.
-  /// @param of     its payload must stay valid until this completes.
+  /// @param request     its payload must stay valid until this completes.
   /// @param limit  how long to wait for the outcome. Under load the senders take turns, and a message that could not
   ///   finish in time is refused as overloaded (flow/admission_queue.hpp).
   /// @throws system_error: as try_submit(). Cancellation: as a timeout: it may still be ordered.
-  awaitable<outcome> submit(submission of, duration limit) { return submit_as(admission::needed, of, limit); }
+  awaitable<outcome> submit(submission request, duration limit) { return submit_as(admission::needed, request, limit); }
   /// Submits without waiting, which is the cheapest way. program::answered() gets the answer.
-  /// @param of  copied.
+  /// @param request  copied.
   /// @return false, and nothing has happened: the node waits for its disk, catches up or is closed, or the log has no
   ///   room. Try again later.
   /// @throws system_error: record_too_large; malformed: n is 0.
-  bool try_submit(const submission& of);
+  bool try_submit(const submission& request);
 
   /// Sends this node's log to a node that is far behind. Register it with the server under catch_up_purpose.
-  awaitable<void> serve(channel_type& from);
+  awaitable<void> serve(channel_type& connection);
 
   // --- state
 
@@ -174,6 +186,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   [[nodiscard]] const position& delivered() const noexcept { return deliverer_.last(); }
   /// Log time, for submission::since_ns of a new sender.
   [[nodiscard]] std::uint64_t log_time_ns() const noexcept { return core_->log_time_ns(); }
+  /// Copies the node's role, progress and trouble for monitoring, which allocates.
   [[nodiscard]] node_status status() const;
   /// How long the disk has owed this node a write without finishing one.
   [[nodiscard]] duration disk_wait() const;
@@ -181,6 +194,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   [[nodiscard]] log_type& log() noexcept { return *log_; }
   /// Rereads and repairs the record now. Call it when log() has returned a damaged one.
   void suspect(index_t index) { scrubber_.suspect(index); }
+  /// The pure core, for inspection. The node replaces its content after a catch-up or a rollback.
   [[nodiscard]] const core_type& core() const noexcept { return *core_; }
   /// Whether the core's effects are all performed. Until then log() may differ from what core() assumes.
   [[nodiscard]] bool settled() const noexcept { return !driver_.busy(); }

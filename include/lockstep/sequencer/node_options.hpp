@@ -1,4 +1,4 @@
-// [building material] The options and the status of a sequencer node.
+// The options and the status of a sequencer node.
 #pragma once
 
 #include "lockstep/frame/channel_options.hpp"
@@ -14,8 +14,9 @@ namespace lockstep::sequencer {
 /// The purpose of the connections over which a node catches up.
 inline constexpr const char* catch_up_purpose = "sequencer";
 
+/// The settings of a sequencer node. Set `core.id`, `cluster`, `directory` and `members`. The rest has defaults.
 struct node_options {
-  // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
+  /// Sets the defaults. The struct is no aggregate, because g++ 12 destroys those twice in expressions with co_await.
   node_options() {
     core.max_undelivered_bytes = 48u << 20;  // more than one admission window
     log.max_unsynced_bytes = 64u << 20;
@@ -64,12 +65,12 @@ struct node_status {
   std::map<node_id, index_t> acked;  ///< on a leader: each follower's acknowledged index in this epoch
   /// A disk error that does not stop the node, such as no room for a checkpoint. Empty if there is none.
   std::string trouble;
-  /// Why clients should use another node: this one has a stalled disk, is being refilled, lags, takes over, or
+  /// Why clients should use another node: this one has a stalled disk, is being repaired, lags, takes over, or
   /// has no leader. Empty: it is ready.
   std::string not_ready;
   bool refills = false;       ///< see hard_state::lost
   index_t damaged = 0;        ///< the first damaged record that no other member has supplied; 0: none
-  std::uint64_t repairs = 0;  ///< in and since open(): repaired ranges, replaced logs and finished refills
+  std::uint64_t repairs = 0;  ///< in and since open(): repaired ranges, replaced logs and full node repairs
 };
 
 }  // namespace lockstep::sequencer

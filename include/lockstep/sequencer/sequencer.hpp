@@ -1,4 +1,4 @@
-// [building material] The former path of sequencer/node.hpp.
+// The former path of sequencer/node.hpp.
 #pragma once
 
 #include "lockstep/sequencer/node.hpp"

@@ -1,4 +1,4 @@
-// [building material] sequencer::service: a typed service under the sequencer.
+// sequencer::service: a typed service under the sequencer.
 // lockstep/service.hpp has an example, and docs/engines.md the guarantees.
 #pragma once
 
@@ -72,7 +72,10 @@ class service_engine final : public replicated::detail::engine_over<Env, basic_s
 
 }  // namespace detail
 
-/// See replicated::basic_service.
+/// A typed service that the sequencer replicates. Its members are fixed, and elect their leader by priority.
+/// docs/engines.md compares the guarantees.
+///
+/// replicated::basic_service has the functions and an example.
 template <class State, class... Requests>
 struct service
     : replicated::basic_service<service<State, Requests...>,

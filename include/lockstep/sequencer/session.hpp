@@ -1,17 +1,4 @@
-// [building material] session: gets each of a client's messages into the order exactly once, whichever nodes fail.
-// Pure.
-//
-//   sequencer::session mine(random_id, log_time_of_the_node);
-//   mine.say(text);
-//   while (const auto next = mine.next(now)) send(*next);    // while there is a connection, to any node
-//   if (const auto done = mine.heard(answer, now)) show(done->n, done->index);
-//   mine.reconnected();                                       // to the same node or another one
-//   ... again at mine.deadline()
-//
-// The session resends unanswered messages. The nodes recognize duplicates by their sender and number.
-//
-// Limits: a session is not persistent. A restarted client takes a new sender_id, and does not learn the results of its
-// earlier messages. Once has_ended(), the results of the sent but unanswered messages stay unknown.
+// The numbering and the retries of one sender's messages, without I/O.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -27,6 +14,7 @@
 
 namespace lockstep::sequencer {
 
+/// When a session sends a message again, and how many it keeps in flight.
 struct session_options {
   instant resend_after = std::chrono::seconds(1);  ///< after this long without any answer
   /// The wait after a refusal. It doubles with each overloaded or not_leader in a row, up to `resend_after`, so that
@@ -41,9 +29,27 @@ struct session_options {
   std::size_t most_in_flight = 64;
 };
 
-/// See the top of this file. Thread safety: none.
+/// Gets each of a client's messages into the order exactly once, whichever nodes fail. It has no I/O and no clock;
+/// basic_submitter adds those.
+///
+/// @code
+///   sequencer::session mine(random_id, log_time_of_the_node);
+///   mine.say(text);
+///   while (const auto next = mine.next(now)) send(*next);    // while there is a connection, to any node
+///   if (const auto done = mine.heard(answer, now)) show(done->n, done->index);
+///   mine.reconnected();                                       // to the same node or another one
+///   ... again at mine.deadline()
+/// @endcode
+///
+/// The session resends unanswered messages. The nodes recognize duplicates by their sender and number.
+///
+/// Limits: a session is not persistent. A restarted client takes a new sender_id, and does not learn the results of its
+/// earlier messages. Once has_ended(), the results of the sent but unanswered messages stay unknown.
+///
+/// Thread safety: none.
 class session {
  public:
+  /// Starts a sender that has no messages yet.
   /// @param sender    must be unique, for example random.
   /// @param since_ns  a node's log time (basic_node::log_time_ns()), requested after `sender` was chosen.
   /// @param options   the timeouts and the window.
@@ -65,7 +71,7 @@ class session {
   std::optional<ordered> heard(const answer& reply, instant now);
 
   /// An attempt has ended without an answer. If it was the first, the message is due again after `retry_after`.
-  void unanswered(const submission& of, instant now) noexcept;
+  void unanswered(const submission& attempt, instant now) noexcept;
 
   /// Drops message `n` if each attempt with it and with the later ones was refused. Their numbers then fall by one.
   /// It needs a transport that reports its losses, because no copy of an attempt may arrive later.
@@ -75,8 +81,8 @@ class session {
   void reconnected() noexcept;
 
   /// For a transport that ends each attempt with heard(), unanswered() or reconnected(): no attempt times out.
-  void set_transport_reports_loss(bool does) noexcept {
-    transport_reports_loss_ = does;
+  void set_transport_reports_loss(bool enabled) noexcept {
+    transport_reports_loss_ = enabled;
     unattended_ = 0;
   }
 
@@ -93,6 +99,7 @@ class session {
   /// @return the old numbers of the abandoned messages, which may or may not be ordered.
   std::vector<std::uint64_t> begin_again(sender_id sender, std::uint64_t since_ns);
 
+  /// The id under which messages are submitted. begin_again() changes it.
   [[nodiscard]] sender_id sender() const noexcept { return sender_; }
   /// How many messages are not known to be ordered.
   [[nodiscard]] std::size_t pending() const noexcept;

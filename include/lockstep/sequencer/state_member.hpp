@@ -1,15 +1,4 @@
-// state_member: a state_machine (state/state_machine.hpp) under the sequencer. Each member applies the ordered
-// messages, takes snapshots and compacts its log. A new or distant member gets a snapshot.
-//
-// @code
-//   sequencer::state_options options("bank", 1, {{1, address("10.0.0.1:5001")}, {2, address("10.0.0.2:5001")}, …});
-//   const auto member = co_await sequencer::state_member::open(env, options, machine);
-//   group.spawn(serve(env, *member, address("0.0.0.0:5001")));
-//   const raft::group_answer done = co_await member->apply(command, 2s);   // on any member
-// @endcode
-//
-// Without member_options::quorum_acks, applied commands may leave the order. The machine is then restored to an earlier
-// state. docs/sequencer.md has the guarantees.
+// Replicates a state machine by the sequencer.
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
@@ -20,6 +9,7 @@
 
 namespace lockstep::sequencer {
 
+/// A sequencer member's options, with those for snapshots and for comparing the members' states.
 struct state_options : member_options {
   using member_options::member_options;
 
@@ -32,10 +22,25 @@ template <environment Env>
 class service_engine;
 }  // namespace detail
 
-/// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
+/// Replicates a replicated::state_machine by the sequencer. Each member applies the ordered messages, takes snapshots
+/// and compacts its log. A member that is new or far behind gets a snapshot. For typed requests and remote clients, use
+/// sequencer::service.
+///
+/// @code
+///   sequencer::state_options options("bank", 1, {{1, address("10.0.0.1:5001")}, {2, address("10.0.0.2:5001")}, …});
+///   const auto member = co_await sequencer::state_member::open(env, options, machine);
+///   group.spawn(serve(env, *member, address("0.0.0.0:5001")));
+///   const raft::group_answer done = co_await member->apply(command, 2s);   // on any member
+/// @endcode
+///
+/// Without member_options::quorum_acks, applied commands may leave the order. The machine is then rolled back to an
+/// earlier state. docs/sequencer.md has the guarantees.
+///
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_state_member final : receiver, snapshotted_state, detail::kept_state<Env> {
  public:
+  /// Opens or creates the directory, and loads its snapshot into the machine.
   /// @param env, machine  outlive the member. The machine is in its state before the first command.
   /// @throws as basic_member::open(), also when it is cancelled.
   template <replicated::state_machine Machine>
@@ -44,18 +49,22 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
                        std::make_unique<replicated::detail::machine_adaptor<Machine>>(machine));
   }
 
-  /// These four are for serve(); see basic_member. run() also throws raft::apply_failed and raft::state_diverged.
+  /// The server's handshake options, with this member's identity. serve() calls it.
   [[nodiscard]] channel_options hello() const { return member_->hello(); }
-  void serve_on(basic_server<Env>& by) {
-    member_->serve_on(by);
-    machine_.serve_on(by);
+  /// Registers the connections between members with a server that does not run yet. serve() calls it.
+  void serve_on(basic_server<Env>& port) {
+    member_->serve_on(port);
+    machine_.serve_on(port);
   }
+  /// Takes part in the group and takes snapshots, until close(). Call it once.
+  /// @throws what basic_member::run() throws; raft::apply_failed, raft::state_diverged.
   awaitable<void> run() {
     tasks_.spawn(snapshots_.run([] { return ~index_t{0}; }, [this] { return snapshot_failed(); }));
     tasks_.spawn(machine_.run());
     tasks_.spawn(member_->run());
     co_await tasks_.join_passing_cancellation();
   }
+  /// Ends the waiting calls and run(), and closes the files and the connections. Idempotent.
   awaitable<void> close() { return closing_.run(close_parts()); }
 
   /// Applies `command` exactly once, and returns this member's result. @param limit  how long to wait.
@@ -89,14 +98,14 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
     co_return failed;
   }
 
-  /// A deposed leader notices late.
+  /// Whether this member believes that it leads. A deposed leader notices late.
   [[nodiscard]] bool leads() const { return member_->leads(); }
   /// Why clients should use another member, and the program should not read the machine. Empty: it is ready.
   [[nodiscard]] std::string not_ready() {
     if (!snapshots_.is_in_step()) return "this node restores its state";
     return machine_.not_ready(member_->not_ready());
   }
-  /// Prometheus text; docs/embedding.md has the names.
+  /// The member's metrics in Prometheus' text format; docs/embedding.md has the names.
   [[nodiscard]] std::string metrics_text() {
     return machine_.metrics_text(member_->metrics(not_ready(), machine_.room().is_full()), snapshots_);
   }
@@ -104,6 +113,7 @@ class basic_state_member final : receiver, snapshotted_state, detail::kept_state
   [[nodiscard]] position at() const override { return machine_.at(); }
   /// The newest record after which all members had this one's state; 0: none is known.
   [[nodiscard]] index_t equal_at() const noexcept { return machine_.equal_at(); }
+  /// The sequencer node underneath, for its status and its log.
   [[nodiscard]] basic_node<Env>& node() noexcept { return member_->node(); }
 
  private:

@@ -1,16 +1,4 @@
-// [building material] submitter: gets one sender's messages into the order, each exactly once and in sequence, through
-// any node that is reachable at the time.
-//
-// @code
-//   sequencer::submitter mine(env);
-//   mine.say(as_bytes("hello"), [](const sequencer::fate& of) { … });     // reports the outcome
-//   co_await mine.run(over);            // until this route breaks; the next run() resumes there
-// @endcode
-//
-// It numbers the messages in a session (sequencer/session.hpp) and retries them until they are answered. If the nodes
-// have forgotten the session, it starts a new one.
-//
-// Limits: it stores nothing durably. If an answer is lost together with its session, that message's outcome is unknown.
+// Submits and retries one sender's messages.
 #pragma once
 
 #include "lockstep/async/task_group.hpp"
@@ -33,6 +21,7 @@ namespace lockstep::sequencer {
 
 /// The final outcome of a message.
 struct fate {
+  /// Whether the message is in the order.
   enum class what : std::uint8_t {
     ordered,
     not_ordered,  ///< it was abandoned before it was sent
@@ -56,9 +45,9 @@ class order_route {
  public:
   virtual ~order_route() = default;
 
-  /// Submits a message. @param of  its payload must stay valid until this completes.
+  /// Submits a message. @param request  its payload must stay valid until this completes.
   /// @return without a status: no answer came in time.
-  virtual awaitable<outcome> submit(submission of, duration limit) = 0;
+  virtual awaitable<outcome> submit(submission request, duration limit) = 0;
   /// The node's log time, see submission::since_ns.
   virtual awaitable<std::uint64_t> log_time_ns() = 0;
   /// False while messages cannot be ordered there. Unsent messages then wait, and can be withdrawn.
@@ -70,13 +59,29 @@ class order_route {
   [[nodiscard]] virtual std::size_t window() const { return SIZE_MAX; }
 };
 
-/// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
+/// Gets one sender's messages into the order, each exactly once and in sequence, through any node that is reachable at
+/// the time.
+///
+/// @code
+///   sequencer::submitter mine(env);
+///   mine.say(as_bytes("hello"), [](const sequencer::fate& result) { … }); // reports the outcome
+///   co_await mine.run(route);           // until this route breaks; the next run() resumes there
+/// @endcode
+///
+/// It numbers the messages in a session (sequencer/session.hpp) and retries them until they are answered. If the nodes
+/// have forgotten the session, it starts a new one.
+///
+/// Limits: it stores nothing durably. If an answer is lost together with its session, that message's outcome is
+/// unknown.
+///
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_submitter {
  public:
   /// Called once with a message's outcome. It must not throw, and may call say().
   using listener = std::function<void(const fate& of)>;
 
+  /// Starts without a session. Messages wait until run() has a route.
   /// @param env  outlives this.
   explicit basic_submitter(Env& env, session_options options = {})
       : env_(env), options_(options), session_(0, 0, options), pause_(env) {}
@@ -88,9 +93,9 @@ class basic_submitter {
   /// Abandons a message that is unsent or was refused, without calling its listener. @return false if it is too late.
   bool withdraw(std::uint64_t number);
 
-  /// Submits messages over `over` until it is cancelled, close() was called, or the route throws. One at a time.
-  /// @param over  outlives this coroutine.
-  awaitable<void> run(order_route& over);
+  /// Submits messages over `route` until it is cancelled, close() was called, or the route throws. One at a time.
+  /// @param route  outlives this coroutine.
+  awaitable<void> run(order_route& route);
 
   /// Call this when order_route::takes_messages() may have changed.
   void wake() {
@@ -187,13 +192,13 @@ void basic_submitter<Env>::close() {
 }
 
 template <environment Env>
-awaitable<void> basic_submitter<Env>::run(order_route& over) {
-  session_.set_transport_reports_loss(over.reports_loss());
+awaitable<void> basic_submitter<Env>::run(order_route& route) {
+  session_.set_transport_reports_loss(route.reports_loss());
   session_.reconnected();
   due_.clear();
   asked_ = 0;
   task_group asking(env_.get_executor());
-  asking.spawn(send_all(over, asking));
+  asking.spawn(send_all(route, asking));
   co_await asking.join_passing_cancellation();
 }
 

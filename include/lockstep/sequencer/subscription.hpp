@@ -1,4 +1,4 @@
-// [building material] subscription: reads a sequencer's order from another process. See sequencer/client.hpp.
+// subscription: reads a sequencer's order from another process. See sequencer/client.hpp.
 #pragma once
 
 #include "lockstep/async/detail/cancellation_point.hpp"
@@ -13,6 +13,7 @@ namespace lockstep::sequencer {
 template <environment Env>
 class basic_subscription {
  public:
+  /// Starts at the message with the number `first`. Nothing is requested before the first next().
   /// @param first  0 counts as 1.
   basic_subscription(Env& env, const client_options& options, index_t first)
       : link_(std::make_unique<detail::client_link<Env>>(env, options)) {

@@ -1,4 +1,4 @@
-// [building material] basic_service: a typed service under any engine. lockstep/service.hpp has an example.
+// basic_service: a typed service under any engine. lockstep/service.hpp has an example.
 #pragma once
 
 #include "lockstep/service/cluster.hpp"
@@ -26,18 +26,41 @@ concept has_promotions = requires(Options options) {
 
 /// For a state's own snapshot(): writes one value, which is in memory as a whole.
 template <class T>
-awaitable<void> write_snapshot(snapshot_sink& to, T value) {
-  return detail::state_snapshots<T>::write(to, std::move(value));
+awaitable<void> write_snapshot(snapshot_sink& sink, T value) {
+  return detail::state_snapshots<T>::write(sink, std::move(value));
 }
 
 /// For a state's own restore(): reads what write_snapshot() has written. @throws system_error: malformed.
 template <class T>
-awaitable<T> read_snapshot(snapshot_source& from) {
-  return detail::state_snapshots<T>::read(from);
+awaitable<T> read_snapshot(snapshot_source& source) {
+  return detail::state_snapshots<T>::read(source);
 }
 
-/// The base of raft::service, sequencer::service and shipping::service. A request in the list may be wrapped in
-/// `numbered` or `retired`.
+/// A replicated state with typed requests. It is the base of raft::service, sequencer::service and shipping::service.
+/// The requests, the answers and the state are plain structs, whose encoding the compiler derives.
+///
+/// @code
+///   struct add { std::int64_t amount; };
+///   struct get {};
+///   struct account {
+///     std::int64_t balance = 0;
+///     std::int64_t apply(const add& request, const raft::context&) { return balance += request.amount; }
+///     std::int64_t read(const get&) const { return balance; }
+///   };
+///   using accounts = raft::service<account, add, get>;
+///   const raft::cluster cluster("accounts", {{1, "10.0.0.1:7101"}, {2, "10.0.0.2:7101"}, {3, "10.0.0.3:7101"}});
+///
+///   co_await accounts::member(env, cluster, 1);              // on each of the three machines
+///
+///   accounts::client client(env, cluster);                   // anywhere
+///   const std::int64_t balance = co_await client.apply(add{5});
+/// @endcode
+///
+/// `apply` changes the state, and must depend only on the state, the request and the context. Every member calls it
+/// once per request, in the same order. `read` runs on one member, after it has applied all earlier requests.
+///
+/// A request in the list may be wrapped in `numbered` or `retired`. lockstep/service.hpp describes what else a state
+/// may have, such as changes for watches.
 template <class Service, class Engine, class State, class... Requests>
 struct basic_service {
   using engine = Engine;
@@ -63,63 +86,66 @@ struct basic_service {
   /// a test, so that a review sees each change.
   static std::string shape() { return request_list::template whole_shape<State>().text(); }
 
-  /// See service_client.
+  /// A client of this service in any process. service_client has its functions.
   template <environment Env>
   class client : public service_client<Env, Service> {
    public:
-    client(Env& env, const cluster& of, client_options options = client_options())
-        : service_client<Env, Service>(env, of, std::move(options)) {}
+    /// Takes the group's name from `group`, and also the addresses unless `options` has some.
+    client(Env& env, const cluster& group, client_options options = client_options())
+        : service_client<Env, Service>(env, group, std::move(options)) {}
   };
+  /// Deduces the environment's type, so that a program can leave it out.
   template <environment Env>
   client(Env&, const cluster&) -> client<Env>;
+  /// Deduces the environment's type for a client with options.
   template <environment Env>
   client(Env&, const cluster&, client_options) -> client<Env>;
 
-  /// Runs a founding member until it is cancelled; then hands leadership over and stops. Unless `with` has an on_event,
-  /// it prints elections and trouble to standard error. Under Raft it starts over after damage to its files; see
-  /// raft::heal().
+  /// Runs a founding member until it is cancelled; then hands leadership over and stops. Unless `serving` has an
+  /// on_event, it prints elections and trouble to standard error. Under Raft it starts over after damage to its files;
+  /// see raft::heal().
   /// @param directory  used by this member only; created if missing, but its parent must exist. The default is the
   ///   group's name and the member's id, such as "locks-1".
   /// @param options  timeouts and sizes; the identity and the members are filled in.
   /// @throws the errors of the engine's open() and run(), and of listening on the address.
   template <environment Env>
-  static awaitable<void> member(Env& env, cluster of, node_id id, std::string directory = {},
-                                engine_options options = engine_options(), member_options with = member_options()) {
-    return run_member(env, setup_type(std::move(of), id, std::move(directory), std::move(options), std::move(with),
-                                      detail::starts::as_founder));
+  static awaitable<void> member(Env& env, cluster group, node_id id, std::string directory = {},
+                                engine_options options = engine_options(), member_options serving = member_options()) {
+    return run_member(env, setup_type(std::move(group), id, std::move(directory), std::move(options),
+                                      std::move(serving), detail::starts::as_founder));
   }
 
   /// Like member(), for a node that joins an existing group. It waits until a client adds it, first with
   /// `client.untyped().change({raft::change_type::add_learner, 4, "10.0.0.4:7101"}, 5s)`, and then as a voter.
-  /// @param of  must include this member and its address.
+  /// @param group  must include this member and its address.
   /// @throws invalid_argument outside Raft, where the members are fixed.
   template <environment Env>
-  static awaitable<void> join(Env& env, cluster of, node_id id, std::string directory = {},
-                              engine_options options = engine_options(), member_options with = member_options()) {
-    return run_member(env, setup_type(std::move(of), id, std::move(directory), std::move(options), std::move(with),
-                                      detail::starts::by_joining));
+  static awaitable<void> join(Env& env, cluster group, node_id id, std::string directory = {},
+                              engine_options options = engine_options(), member_options serving = member_options()) {
+    return run_member(env, setup_type(std::move(group), id, std::move(directory), std::move(options),
+                                      std::move(serving), detail::starts::by_joining));
   }
 
   /// Opens a founding member as an object, which prints nothing. Its run() then does what member() does.
   /// @param state  must outlive the member. It must be the initial state, unless it is on disk (stored_machine).
   template <environment Env>
-  static awaitable<std::unique_ptr<service_member<Env, Service>>> open(Env& env, const cluster& of, node_id id,
+  static awaitable<std::unique_ptr<service_member<Env, Service>>> open(Env& env, const cluster& group, node_id id,
                                                                        State& state, std::string directory = {},
                                                                        engine_options options = engine_options(),
-                                                                       member_options with = member_options()) {
-    return service_member<Env, Service>::open(
-        env, state,
-        setup_type(of, id, std::move(directory), std::move(options), std::move(with), detail::starts::as_founder));
+                                                                       member_options serving = member_options()) {
+    return service_member<Env, Service>::open(env, state,
+                                              setup_type(group, id, std::move(directory), std::move(options),
+                                                         std::move(serving), detail::starts::as_founder));
   }
 
   /// Like open(), for a node that joins an existing group; see join().
   template <environment Env>
   static awaitable<std::unique_ptr<service_member<Env, Service>>> open_to_join(
-      Env& env, const cluster& of, node_id id, State& state, std::string directory = {},
-      engine_options options = engine_options(), member_options with = member_options()) {
-    return service_member<Env, Service>::open(
-        env, state,
-        setup_type(of, id, std::move(directory), std::move(options), std::move(with), detail::starts::by_joining));
+      Env& env, const cluster& group, node_id id, State& state, std::string directory = {},
+      engine_options options = engine_options(), member_options serving = member_options()) {
+    return service_member<Env, Service>::open(env, state,
+                                              setup_type(group, id, std::move(directory), std::move(options),
+                                                         std::move(serving), detail::starts::by_joining));
   }
 
  private:

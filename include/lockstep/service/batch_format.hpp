@@ -1,4 +1,4 @@
-// [building material] The server's side of a batch of requests (service/request_batches.hpp). Pure.
+// The server's side of a batch of requests (service/request_batches.hpp). Pure.
 //
 //   arguments   | method u32 | request (text) | … |
 //   result      | taken u32 | at (position) | answer (text) | … |
@@ -21,10 +21,12 @@ namespace lockstep::replicated {
 /// has several batches in flight.
 inline constexpr std::size_t usual_batch_requests = 64;
 
+/// The requests of one batch, which all call the same method.
 struct batch_requests {
   std::uint32_t method = 0;
   std::vector<bytes_view, lockstep::detail::cached_allocator<bytes_view>> all;  ///< views of the arguments
 
+  /// Splits a batch without copying its requests.
   /// @return nothing if `arguments` are malformed.
   static std::optional<batch_requests> decode(bytes_view arguments) {
     field_reader from(arguments);
@@ -42,11 +44,16 @@ struct batch_requests {
 /// Appends the result of a batch to a buffer. At first it says that no request was taken.
 class batch_answers {
  public:
-  explicit batch_answers(byte_buffer& to) : to_(to), begin_(to.size()) { field_writer(to).number(std::uint32_t{0}); }
+  /// Begins a result at the end of `buffer`, which must outlive this.
+  explicit batch_answers(byte_buffer& buffer) : to_(buffer), begin_(buffer.size()) {
+    field_writer(buffer).number(std::uint32_t{0});
+  }
 
-  void add(const position& at, bytes_view answer) { field_writer(to_).at(at).text(as_text(answer)); }
+  /// Appends the answer to the next request, with the position that it reflects.
+  void add(const position& place, bytes_view answer) { field_writer(to_).at(place).text(as_text(answer)); }
   /// For basic_node_base::propose_many(), which appends answers in this format.
   [[nodiscard]] byte_buffer& bytes() const noexcept { return to_; }
+  /// States how many requests were taken. Those of them without an answer may still take effect.
   void set_taken(std::size_t count) noexcept { store_le(to_.data() + begin_, static_cast<std::uint32_t>(count)); }
 
  private:

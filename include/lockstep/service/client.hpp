@@ -1,9 +1,4 @@
-// [building material] group_client: a client of a group under any engine. It finds the leader, keeps a session, and
-// numbers and retries its commands, so that each is applied exactly once despite leader changes and lost connections.
-//
-// The client needs only some of the addresses; it learns the others from the members. service/member.hpp is the server.
-//
-// Limits. After a timeout the client may not know whether its command was applied (group_answer::outcome_unknown).
+// A client of a group under any engine. service/member.hpp is the server.
 #pragma once
 
 #include "lockstep/async/recycled_frames.hpp"
@@ -26,8 +21,9 @@
 
 namespace lockstep::replicated {
 
+/// The group that a client calls, and the limits of its session and its connection.
 struct client_options {
-  // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
+  /// Sets the defaults. The struct is no aggregate, because g++ 12 destroys those twice in expressions with co_await.
   client_options() {
     session.window = detail::default_client_window;
     connection.rpc.silence_limit = std::chrono::seconds(2);
@@ -54,11 +50,18 @@ inline rpc_client_options connection_options(client_options from) {
 
 }  // namespace detail
 
-/// See the top of this file. Destroying it leaves its session to expire; close() ends it.
+/// A client of a group under any engine. It finds the leader, keeps a session, and numbers and retries its commands, so
+/// that each is applied exactly once despite leader changes and lost connections.
+///
+/// The client needs only some of the addresses, and learns the others from the members. After a timeout it may not know
+/// whether its command was applied (group_answer::outcome_unknown). Destroying it leaves its session to expire; close()
+/// ends the session at once.
+///
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_group_client {
  public:
+  /// Makes a client without waiting for a connection. The first command opens its session.
   /// @param env  must exist for as long as its executor runs.
   /// @throws invalid_argument: no member was given.
   basic_group_client(Env& env, client_options options);
@@ -90,25 +93,25 @@ class basic_group_client {
   /// @throws system_error: no member answered in time.
   awaitable<group_view> group(duration limit);
   /// Adds, promotes or removes a member, or changes its address. Idempotent.
-  awaitable<group_answer> change(replicated::change one, duration limit);
-  /// Transfers leadership to `to`. Completes when the transfer has begun.
-  awaitable<group_answer> transfer(node_id to, duration limit);
+  awaitable<group_answer> change(replicated::change member_change, duration limit);
+  /// Transfers leadership to `successor`. Completes when the transfer has begun.
+  awaitable<group_answer> transfer(node_id successor, duration limit);
 
   /// Watches the changes that the state machine publishes (service/watch.hpp). Nothing is sent before the first next().
   /// All watches share one separate connection.
   /// @param topic  empty: all changes.
-  /// @param after  resumes after this record: an index from a watch or a read(). Without it, the watch starts at the
-  ///   first next(), which returns a gap with the starting index.
-  [[nodiscard]] basic_watch<Env> watch(std::string topic = {}, std::optional<index_t> after = std::nullopt);
+  /// @param last_seen  resumes after this record: an index from a watch or a read(). Without it, the watch starts at
+  ///   the first next(), which returns a gap with the starting index.
+  [[nodiscard]] basic_watch<Env> watch(std::string topic = {}, std::optional<index_t> last_seen = std::nullopt);
 
   /// The session in which commands are applied; 0: there is none yet.
   [[nodiscard]] session_id session() const noexcept { return state_->commands.id(); }
 
-  /// Completes when the session `watched` has ended, or when the group may have ended it because it was not reached for
-  /// the session's expiry. A holder of a lock stops its work then. The next command opens a new session.
-  /// @param watched  session(), as read when the lock was granted. With 0 it completes at once.
+  /// Completes when the session `watched_id` has ended, or when the group may have ended it because it was not reached
+  /// for the session's expiry. A holder of a lock stops its work then. The next command opens a new session.
+  /// @param watched_id  session(), as read when the lock was granted. With 0 it completes at once.
   /// Cancellation: throws operation_aborted.
-  awaitable<void> session_lost(session_id watched);
+  awaitable<void> session_lost(session_id watched_id);
 
   /// Ends the session without waiting for it to expire, which takes at most two seconds, and closes the connections.
   /// Watches end as `closed`.
@@ -248,9 +251,9 @@ awaitable<group_answer> basic_group_client<Env>::read_by(std::uint32_t method, b
 }
 
 template <environment Env>
-awaitable<void> basic_group_client<Env>::session_lost(session_id watched) {
+awaitable<void> basic_group_client<Env>::session_lost(session_id watched_id) {
   const std::shared_ptr<state> self = state_;
-  co_await self->commands.lost(watched);
+  co_await self->commands.lost(watched_id);
 }
 
 template <environment Env>
@@ -265,27 +268,27 @@ awaitable<group_view> basic_group_client<Env>::group(duration limit) {
 }
 
 template <environment Env>
-awaitable<group_answer> basic_group_client<Env>::change(replicated::change one, duration limit) {
+awaitable<group_answer> basic_group_client<Env>::change(replicated::change member_change, duration limit) {
   const std::shared_ptr<state> self = state_;
-  co_return co_await self->route.change(std::move(one), limit);
+  co_return co_await self->route.change(std::move(member_change), limit);
 }
 
 template <environment Env>
-awaitable<group_answer> basic_group_client<Env>::transfer(node_id to, duration limit) {
+awaitable<group_answer> basic_group_client<Env>::transfer(node_id successor, duration limit) {
   const std::shared_ptr<state> self = state_;
-  co_return co_await self->route.transfer(to, limit);
+  co_return co_await self->route.transfer(successor, limit);
 }
 
 template <environment Env>
-basic_watch<Env> basic_group_client<Env>::watch(std::string topic, std::optional<index_t> after) {
+basic_watch<Env> basic_group_client<Env>::watch(std::string topic, std::optional<index_t> last_seen) {
   state& self = *state_;
   if (!self.watching) {
     self.watching = std::make_shared<basic_rpc_client<Env>>(self.env, detail::connection_options(self.options));
   }
   watch_request asked;
   asked.topic = std::move(topic);
-  asked.after = after;
-  const group_id source = after == self.last_read.first ? self.last_read.second : 0;
+  asked.after = last_seen;
+  const group_id source = last_seen == self.last_read.first ? self.last_read.second : 0;
   return basic_watch<Env>(self.env, self.watching, self.options.members, std::move(asked), source);
 }
 

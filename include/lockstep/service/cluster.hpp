@@ -1,4 +1,4 @@
-// [building material] cluster: names a service's group and its members. See raft/service.hpp.
+// cluster: names a service's group and its members. See raft/service.hpp.
 #pragma once
 
 #include "lockstep/base/address.hpp"
@@ -14,11 +14,14 @@ namespace lockstep::replicated {
 
 /// A group's name, and its founding members with their addresses.
 struct cluster {
-  cluster(std::string of, std::map<node_id, std::string> nodes) : name(std::move(of)), members(std::move(nodes)) {}
+  /// Takes each address as "host:port". The addresses are not parsed yet.
+  cluster(std::string group_name, std::map<node_id, std::string> nodes)
+      : name(std::move(group_name)), members(std::move(nodes)) {}
 
   std::string name;
   std::map<node_id, std::string> members;
 
+  /// Parses the members' addresses, and returns them in the order of the ids.
   [[nodiscard]] std::vector<address> addresses() const {
     std::vector<address> found;
     found.reserve(members.size());

@@ -1,5 +1,4 @@
-// [building material] command_session: numbers a client's commands, so that each is applied once even if it is retried
-// (Ongaro's dissertation, section 6.3). service/sessions.hpp is the group's side.
+// The client's side of a session. service/sessions.hpp is the group's side.
 #pragma once
 
 #include "lockstep/async/recycled_frames.hpp"
@@ -21,6 +20,9 @@
 
 namespace lockstep::replicated {
 
+/// Numbers a client's commands, so that each is applied once even if it is retried (Ongaro's dissertation, section
+/// 6.3).
+///
 /// Opens a session on first use, and a new one if the group has dropped it. Any number of commands may overlap; those
 /// beyond the session's window, or beyond what the group can take now, wait here.
 /// Thread safety: none; use it on the environment's executor only.
@@ -29,10 +31,11 @@ class basic_command_session {
  public:
   using keepalive_call = std::function<awaitable<group_answer>(bytes_view request, time_point deadline)>;
 
-  /// @param env, to  must outlive this.
-  basic_command_session(Env& env, basic_leader_route<Env>& to, session_limits limits)
+  /// Sends nothing yet. Each session that it opens has these `limits`.
+  /// @param env, route  must outlive this.
+  basic_command_session(Env& env, basic_leader_route<Env>& route, session_limits limits)
       : env_(env),
-        route_(to),
+        route_(route),
         limits_(limits),
         admission_(env),
         window_(env, limits.window),
@@ -60,10 +63,10 @@ class basic_command_session {
   /// @param bypass  is tried first, and may carry a keepalive past this client's other requests.
   awaitable<void> keep_alive(keepalive_call bypass = {});
 
-  /// Completes when the session `watched` has ended, or may have: the group has not confirmed it for its whole expiry.
-  /// It is then given up, and the next command opens a new one. Needs keep_alive().
+  /// Completes when the session `watched_id` has ended, or may have: the group has not confirmed it for its whole
+  /// expiry. It is then given up, and the next command opens a new one. Needs keep_alive().
   /// Cancellation: throws operation_aborted.
-  awaitable<void> lost(session_id watched);
+  awaitable<void> lost(session_id watched_id);
 
   /// Closes the session, if there is one. @pre no command is in flight.
   awaitable<void> end(time_point deadline);
@@ -311,10 +314,10 @@ awaitable<void> basic_command_session<Env>::start_keepalives(task_group& tasks, 
 }
 
 template <environment Env>
-awaitable<void> basic_command_session<Env>::lost(session_id watched) {
-  while (session_ == watched && watched != 0) {
+awaitable<void> basic_command_session<Env>::lost(session_id watched_id) {
+  while (session_ == watched_id && watched_id != 0) {
     const time_point due = saturating_add(confirmed_, expiry());
-    if (env_.now() >= due) co_return forget(watched);
+    if (env_.now() >= due) co_return forget(watched_id);
     const error_code ended = co_await ended_.wait(due);
     if (is_cancelled(ended)) throw system_error(ended, "raft session");
   }

@@ -1,4 +1,4 @@
-// [building material] The types that a service's state and its list of requests are written with. See raft/service.hpp.
+// The types that a service's state and its list of requests are written with. See raft/service.hpp.
 #pragma once
 
 #include "lockstep/base/values.hpp"
@@ -42,8 +42,9 @@ struct rejected : std::runtime_error {
 /// A rejection with data. The state declares the type of that: `using rejection = Reason;`.
 template <class Reason>
 struct rejected_for : rejected {
-  explicit rejected_for(Reason why, const std::string& text = "the request was rejected")
-      : rejected(text), reason(std::move(why)) {}
+  /// The client's exception gets `cause` as its `reason`, and `text` as its what().
+  explicit rejected_for(Reason cause, const std::string& text = "the request was rejected")
+      : rejected(text), reason(std::move(cause)) {}
   Reason reason;
 };
 
@@ -60,14 +61,17 @@ struct retired {};
 template <class Change>
 class publisher {
  public:
-  /// @param to  must outlive this.
-  explicit publisher(change_feed& to) noexcept : to_(to) {}
-  publisher(change_feed& to, const detail::service_rules& by) noexcept : to_(to), rules_(&by) {}
+  /// Publishes into a feed, for example in a test of a state.
+  /// @param feed  must outlive this.
+  explicit publisher(change_feed& feed) noexcept : to_(feed) {}
+  /// For the library: also leaves out the fields of a change that the group has not agreed on yet.
+  publisher(change_feed& feed, const detail::service_rules& rules) noexcept : to_(feed), rules_(&rules) {}
 
+  /// Encodes a change at once. Watches get it when the current record has been applied.
   /// @param topic  lets clients filter changes. With an empty topic, only watches of all topics get the change.
-  void publish(const Change& what, std::string_view topic = {}) {
+  void publish(const Change& value, std::string_view topic = {}) {
     bytes_.clear();
-    write_value(bytes_, what);
+    write_value(bytes_, value);
     const detail::part_shape* const as = rules_ ? rules_->smaller(detail::service_part::change) : nullptr;
     if (as) detail::service_rules::narrow_tail(bytes_, 0, as->value);
     to_.publish(topic, as_text(bytes_.view()));

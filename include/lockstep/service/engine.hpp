@@ -1,15 +1,4 @@
-// [building material] engine: what the service layer needs from a way of replication.
-//
-// An engine orders records, and each of its members applies them to one machine with sessions. It may have these
-// faults:
-//
-// - Two members may each believe that they lead, and a member may name a leader that is gone.
-// - A proposal with an unknown outcome may be applied later. Sessions make its repetition harmless.
-// - A snapshot may replace the state at any suspension.
-// - A change of leader may lose applied records, in the cases that docs/engines.md names. The engine then begins a new
-//   history before its leader is established. The new history ends all sessions, and gives each watch a gap.
-//
-// It must not confirm a record that it has not applied, or order a record in another term than that of its proposal.
+// The interface between the service layer and a way of replication.
 #pragma once
 
 #include "lockstep/flow/detail/leader_intake.hpp"
@@ -78,7 +67,20 @@ struct engine_status {
   bool has_predecessor = false;     ///< the group was restored from another one, and uses its indexes again
 };
 
-/// The top of service/engine.hpp has the contract. Thread safety: none; use it on the environment's executor only.
+/// What the service layer needs from a way of replication.
+///
+/// An engine orders records, and each of its members applies them to one machine with sessions. It may have these
+/// faults:
+///
+/// - Two members may each believe that they lead, and a member may name a leader that is gone.
+/// - A proposal with an unknown outcome may be applied later. Sessions make its repetition harmless.
+/// - A snapshot may replace the state at any suspension.
+/// - A change of leader may lose applied records, in the cases that docs/engines.md names. The engine then begins a new
+///   history before its leader is established. The new history ends all sessions, and gives each watch a gap.
+///
+/// It must not confirm a record that it has not applied, or order a record in another term than that of its proposal.
+///
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_engine {
  public:
@@ -86,19 +88,28 @@ class basic_engine {
 
   // --- as serve() calls them
 
+  /// The server's handshake options: this member's identity and its admission check.
   [[nodiscard]] virtual channel_options hello() const = 0;
+  /// Registers the connections between members with a server. The service layer registers those of clients.
   virtual void serve_on(basic_server<Env>& port) = 0;
+  /// Takes part in the group until close(), and throws the error that has stopped the member.
   virtual awaitable<void> run() = 0;
+  /// Stops taking part, ends the pending calls, and closes the files.
   virtual awaitable<void> close() = 0;
 
   // --- state
 
+  /// The member's role and progress. It is called for each request, so it must be cheap.
   [[nodiscard]] virtual engine_status status() const = 0;
-  /// Waits until status() may have changed, for notify_changed(), or until `until`. @return no error; closed.
-  virtual awaitable<error_code> changed(time_point until) = 0;
+  /// Waits until status() may have changed, for notify_changed(), or until `deadline`. @return no error; closed.
+  virtual awaitable<error_code> changed(time_point deadline) = 0;
+  /// Wakes all callers of changed().
   virtual void notify_changed() = 0;
+  /// The current members, with the addresses to which requests are forwarded.
   [[nodiscard]] virtual const std::map<node_id, std::string>& addresses() const = 0;
+  /// What the other members that apply records have announced about their features and their service's shape.
   [[nodiscard]] virtual std::vector<detail::announcement> announcements() const = 0;
+  /// Whether this node knows that it is no longer a member. With fixed members that never happens.
   [[nodiscard]] virtual bool is_removed() const { return false; }
   /// Why a read would only wait here. Empty: it may succeed.
   [[nodiscard]] virtual std::string why_stalled() const { return {}; }
@@ -107,7 +118,9 @@ class basic_engine {
 
   // --- on an established leader
 
+  /// The log time that a record would get at `now`, by which timers and sessions expire.
   [[nodiscard]] virtual std::uint64_t log_time_ns(time_point now) = 0;
+  /// The size of the largest record that propose() accepts.
   [[nodiscard]] virtual std::size_t max_record_bytes() const = 0;
   /// Commands wait for their turn here before they are proposed.
   [[nodiscard]] virtual lockstep::detail::leader_intake<Env>& intake() = 0;
@@ -129,7 +142,9 @@ class basic_engine {
   virtual awaitable<group_answer> operate(std::uint32_t method, bytes_view arguments, duration limit) = 0;
   /// Whether operate() takes that method on a follower too.
   [[nodiscard]] virtual bool operates_anywhere(std::uint32_t /*method*/) const { return false; }
+  /// The member's answer to member_view_method, including why it is not ready.
   [[nodiscard]] virtual member_view view() = 0;
+  /// The member's metrics in Prometheus' text format.
   [[nodiscard]] virtual std::string metrics_text() = 0;
   /// Reports the events that the engine derives from its state. @return when to call it again without a change.
   virtual time_point report_events(time_point /*now*/) { return time_point::max(); }

@@ -1,12 +1,4 @@
-// [building material] feed_watch: waits for the changes in a change_feed of this process.
-//
-// @code
-//   auto watch = member->watch("gold");                    // a raft::member whose machine publishes
-//   for (;;) {
-//     const auto next = co_await watch.next();
-//     if (next.change) show(next.change->body); else show_all();
-//   }
-// @endcode
+// A watch of the changes that this process applies.
 #pragma once
 
 #include "lockstep/env/timed_waits.hpp"
@@ -27,13 +19,24 @@ struct watched {
   std::optional<Change> change;
 };
 
-/// See the top of this file. Thread safety: none; use it on the environment's executor only.
+/// Waits for the changes in a change_feed of this process.
+///
+/// @code
+///   auto watch = member->watch("gold");                    // a raft::member whose machine publishes
+///   for (;;) {
+///     const auto next = co_await watch.next();
+///     if (next.change) show(next.change->body); else show_all();
+///   }
+/// @endcode
+///
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_feed_watch {
  public:
-  /// @param env  must outlive this. @param of, topic, after  as in change_reader.
-  basic_feed_watch(Env& env, change_feed& of, std::string topic, index_t after)
-      : readable_(env), reader_(of, std::move(topic), after, [this] { readable_.notify_all(); }) {}
+  /// Starts to watch after the record `last_seen`.
+  /// @param env  must outlive this. @param feed, topic, last_seen  as in change_reader.
+  basic_feed_watch(Env& env, change_feed& feed, std::string topic, index_t last_seen)
+      : readable_(env), reader_(feed, std::move(topic), last_seen, [this] { readable_.notify_all(); }) {}
 
   /// Waits for the next change or gap. Cancellation: throws operation_aborted; no change is lost.
   awaitable<watched<published_change>> next();
@@ -42,6 +45,7 @@ class basic_feed_watch {
   /// @return null at `deadline`. Cancellation: throws operation_aborted; no change is lost.
   awaitable<std::shared_ptr<const change_batch>> next_batch(time_point deadline);
 
+  /// The reader underneath. Use its wants() to filter the result of next_batch().
   [[nodiscard]] change_reader& reader() noexcept { return reader_; }
 
  private:

@@ -1,4 +1,4 @@
-// [building material] The rpc methods that clients call on a group's members, and members on their leader. Pure.
+// The rpc methods that clients call on a group's members, and members on their leader. Pure.
 //
 //   method            arguments                                 result                              answered by
 //   3 propose         a session_request (session_command.hpp)   | at (position) | its answer |      the leader
@@ -60,6 +60,7 @@ namespace lockstep::replicated {
 /// The purpose of client connections.
 inline constexpr const char* client_purpose = "client";
 
+/// The numbers of the rpc methods that a group serves. A program's own methods must use others.
 enum group_method : std::uint32_t {
   propose_method = 3,
   change_method = 4,
@@ -82,10 +83,11 @@ enum group_method : std::uint32_t {
   resume_watch_method = 0x4c53000d,
 };
 
-/// A restored or recovered group counts its terms from the next multiple of this. So every member knows that the group
-/// has a predecessor, whose clients may still use indexes that now mean other records.
+/// A group from restore_group() or recover_group() counts its terms from the next multiple of this. So every member
+/// knows that the group has a predecessor, whose clients may still use indexes that now mean other records.
 inline constexpr epoch_t terms_per_history = 1'000'000'000;
 
+/// The term in which a group begins if its predecessor had reached the term `last`.
 constexpr epoch_t first_term_of_successor(epoch_t last) noexcept {
   return (last / terms_per_history + 1) * terms_per_history;
 }
@@ -148,6 +150,7 @@ struct watch_request {
   std::optional<index_t> after;  ///< start after this record; empty: start now, with a gap that gives the index
 };
 
+/// The first byte of each part of a watch's stream.
 enum class watch_item : std::uint8_t { change = 0, gap = 1, progress = 2 };
 
 }  // namespace lockstep::replicated

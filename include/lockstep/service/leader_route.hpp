@@ -1,4 +1,4 @@
-// [building material] leader_route: sends a request to a group's leader, and retries when the leader changes.
+// The retries by which a request reaches a group's leader.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"
@@ -23,10 +23,14 @@
 
 namespace lockstep::replicated {
 
-/// See the top of this file. Thread safety: none; use it on the environment's executor only.
+/// Sends a request to a group's leader, and retries when the leader changes. A derived class makes the single attempts,
+/// and finds the next leader.
+///
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_leader_route {
  public:
+  /// Measures deadlines by the clock of `env`.
   /// @param env  must outlive this.
   explicit basic_leader_route(Env& env) : env_(env) {}
   basic_leader_route(const basic_leader_route&) = delete;
@@ -40,14 +44,14 @@ class basic_leader_route {
   awaitable<group_answer> ask(std::uint32_t method, bytes_view arguments, time_point deadline) {
     return keep_asking(method, arguments, deadline, call_effect::not_applied);
   }
-  /// As ask(), after an attempt elsewhere that has ended with the effect `earlier`.
+  /// As ask(), after an attempt elsewhere that has ended with the effect `earlier_effect`.
   awaitable<group_answer> keep_asking(std::uint32_t method, bytes_view arguments, time_point deadline,
-                                      call_effect earlier);
+                                      call_effect earlier_effect);
 
   /// Adds, promotes or removes a member, or changes its address. Idempotent.
-  awaitable<group_answer> change(replicated::change one, duration limit);
-  /// Transfers leadership to `to`. Completes when the transfer has begun.
-  awaitable<group_answer> transfer(node_id to, duration limit);
+  awaitable<group_answer> change(replicated::change member_change, duration limit);
+  /// Transfers leadership to `successor`. Completes when the transfer has begun.
+  awaitable<group_answer> transfer(node_id successor, duration limit);
 
   /// Rises with each retry, and whenever a request waits for a connection.
   [[nodiscard]] std::uint64_t detours() const noexcept { return detours_; }
@@ -61,9 +65,9 @@ class basic_leader_route {
   virtual awaitable<bool> find_leader(time_point deadline) = 0;
 
   [[nodiscard]] Env& env() const noexcept { return env_; }
-  void note_detour(std::string why) {
+  void note_detour(std::string reason) {
     ++detours_;
-    why_lost_ = std::move(why);
+    why_lost_ = std::move(reason);
   }
 
  private:
@@ -85,11 +89,11 @@ group_answer basic_leader_route<Env>::unsent_answer() const {
 
 template <environment Env>
 awaitable<group_answer> basic_leader_route<Env>::keep_asking(std::uint32_t method, bytes_view arguments,
-                                                             time_point deadline, call_effect earlier) {
+                                                             time_point deadline, call_effect earlier_effect) {
   bool doubtful = false;
   for (;;) {
     group_answer answer;
-    if (std::exchange(earlier, call_effect::not_applied) == call_effect::not_applied) {
+    if (std::exchange(earlier_effect, call_effect::not_applied) == call_effect::not_applied) {
       const duration left = std::max<duration>(deadline - env_.now(), std::chrono::milliseconds(1));
       answer = co_await ask_once(method, arguments, left);
     } else {
@@ -116,18 +120,18 @@ awaitable<group_answer> basic_leader_route<Env>::keep_asking(std::uint32_t metho
 }
 
 template <environment Env>
-awaitable<group_answer> basic_leader_route<Env>::change(replicated::change one, duration limit) {
+awaitable<group_answer> basic_leader_route<Env>::change(replicated::change member_change, duration limit) {
   change_list list;
-  list.changes.push_back(std::move(one));
+  list.changes.push_back(std::move(member_change));
   byte_buffer arguments;
   encode_changes(arguments, list);
   co_return co_await ask(change_method, arguments.view(), saturating_add(env_.now(), limit));
 }
 
 template <environment Env>
-awaitable<group_answer> basic_leader_route<Env>::transfer(node_id to, duration limit) {
+awaitable<group_answer> basic_leader_route<Env>::transfer(node_id successor, duration limit) {
   byte_buffer arguments;
-  field_writer(arguments).number(to);
+  field_writer(arguments).number(successor);
   co_return co_await ask(transfer_method, arguments.view(), saturating_add(env_.now(), limit));
 }
 

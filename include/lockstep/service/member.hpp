@@ -1,5 +1,4 @@
-// [building material] serving_member: a member that serves clients, over any engine (service/engine.hpp). It adds
-// sessions, batches, watches, timers, upgrades and forwarding to the leader.
+// A member that serves clients, over any engine.
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
@@ -34,7 +33,9 @@ concept readable_machine = requires(M& machine, bytes_view query, byte_buffer& a
   { machine.read(query, answer) } -> std::same_as<void>;
 };
 
+/// How a member serves its clients: the limits of sessions and watches, its operators, and its events.
 struct member_options {
+  /// Sets a session window of 1,024 commands, and allows twice as many requests as calls on a client's connection.
   member_options() {
     session.window = detail::default_client_window;
     clients.max_requests = 2 * clients.max_calls;  // a released client leaves a member that refuses to name its leader
@@ -63,7 +64,9 @@ struct member_options {
   std::vector<index_t> rejected_records;
 };
 
-/// The part of a member that does not depend on the state machine's type, and so is compiled only once.
+/// A member that serves clients, over any basic_engine. It adds sessions, batches, watches, timers, upgrades and
+/// forwarding to the leader. It does not depend on the state machine's type, and so is compiled only once.
+///
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_serving_member : basic_leader_route<Env> {
@@ -74,10 +77,12 @@ class basic_serving_member : basic_leader_route<Env> {
   [[nodiscard]] channel_options hello() const;
   /// Register the program's own methods here, before serve_on(). Avoid the numbers of group_calls.hpp.
   [[nodiscard]] rpc_service& service() noexcept { return service_; }
-  /// For such a method that calls change() or transfer(): the leader trusts what a member forwards.
+  /// The rule that a method of the program must check before it calls change() or transfer(), because the leader trusts
+  /// what a member forwards.
   [[nodiscard]] const operator_rule& operators() const noexcept { return options_.operators; }
-  /// Serves members and clients on `by`. Call it before the server runs; close the server before destroying the member.
-  void serve_on(basic_server<Env>& by);
+  /// Serves members and clients on `port`. Call it before the server runs; close the server before destroying the
+  /// member.
+  void serve_on(basic_server<Env>& port);
 
   /// Runs the member until close(). Call it once.
   /// @throws the error that stopped the node.
@@ -102,11 +107,11 @@ class basic_serving_member : basic_leader_route<Env> {
   /// An exception stops the member, unless it is a system_error after the leadership has ended.
   void while_leading(std::function<awaitable<void>()> work) { leaders_work_.push_back(std::move(work)); }
 
-  /// A deposed leader notices late.
+  /// Whether this member believes that it leads. A deposed leader notices late.
   [[nodiscard]] bool leads() const { return leader() == id(); }
   /// Why clients should use another member. Empty: this one is ready.
   [[nodiscard]] std::string not_ready() const { return engine_->view().not_ready; }
-  /// Prometheus text; docs/embedding.md has the names.
+  /// The member's metrics in Prometheus' text format; docs/embedding.md has the names.
   [[nodiscard]] std::string metrics_text() const { return engine_->metrics_text(); }
 
   // These are forwarded to the leader; see leader_route.hpp.
@@ -116,22 +121,24 @@ class basic_serving_member : basic_leader_route<Env> {
 
   /// Calls a method of another member's service() over a persistent connection. Returns `closed`, with nothing sent, if
   /// it cannot connect quickly: the leader may have changed.
-  awaitable<rpc_status> call(node_id to, std::uint32_t method, bytes_view arguments, byte_buffer& result,
+  awaitable<rpc_status> call(node_id peer_id, std::uint32_t method, bytes_view arguments, byte_buffer& result,
                              duration timeout);
-  /// The reason why call() cannot connect to `to`. Empty while connected, and during the first few attempts.
-  [[nodiscard]] std::string trouble_with(node_id to) const;
+  /// The reason why call() cannot connect to `peer_id`. Empty while connected, and during the first few attempts.
+  [[nodiscard]] std::string trouble_with(node_id peer_id) const;
 
   /// The number of this member's commands that wait for their turn.
   [[nodiscard]] std::size_t queued_commands() const noexcept { return commands_.queued(); }
 
  protected:
-  basic_serving_member(Env& env, member_options with, std::unique_ptr<basic_engine<Env>> unopened,
+  basic_serving_member(Env& env, member_options serving, std::unique_ptr<basic_engine<Env>> unopened,
                        const detail::machine_access& machine);
 
   [[nodiscard]] basic_engine<Env>& engine() const noexcept { return *engine_; }
-  [[nodiscard]] duration limit_of(const rpc_request& in) const { return detail::limit_of(in, this->env().now()); }
+  [[nodiscard]] duration limit_of(const rpc_request& request) const {
+    return detail::limit_of(request, this->env().now());
+  }
   /// @throws rpc_error if only an operator may make this call, and the caller is none.
-  void check_operator(const rpc_request& in) const;
+  void check_operator(const rpc_request& request) const;
   awaitable<void> catch_up();
   [[nodiscard]] basic_feed_watch<Env> watch_feed(std::string topic);
 

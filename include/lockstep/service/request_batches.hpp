@@ -1,14 +1,4 @@
-// [building material] request_batches: gathers requests that overlap, so that they share one call
-// (service/batch_format.hpp). Each caller waits once, in its own frame.
-//
-//   typename request_batches<Env>::seat seat(batches, deadline, answer);
-//   seat.enter(request);
-//   while (seat.must_wait()) co_await seat.wait();
-//   if (!seat.is_answered()) answer = co_await send_alone(request, seat.is_doubtful());
-//
-// A batch is one attempt and only a shortcut. A request that it does not answer goes alone, and that path has the
-// retries and the exact errors. So does a request while no other is under way: it waits for nothing. Requests leave in
-// the order in which they enter, in whatever order the executor runs its handlers.
+// Gathers overlapping requests into batches, in the format of service/batch_format.hpp.
 #pragma once
 
 #include "lockstep/async/gate.hpp"
@@ -40,6 +30,19 @@ using batch_call = std::function<awaitable<call_effect>(bytes_view arguments, by
 /// Where the batches go.
 enum class batch_target : std::uint8_t { this_node, maybe_remote };
 
+/// Gathers requests that overlap, so that they share one call. Each caller waits once, in its own frame.
+///
+/// @code
+///   typename request_batches<Env>::seat slot(batches, deadline, answer);
+///   slot.enter(request);
+///   while (slot.must_wait()) co_await slot.wait();
+///   if (!slot.is_answered()) answer = co_await send_alone(request, slot.is_doubtful());
+/// @endcode
+///
+/// A batch is one attempt and only a shortcut. A request that it does not answer goes alone, and that path has the
+/// retries and the exact errors. So does a request while no other is under way: it waits for nothing. Requests leave in
+/// the order in which they enter, in whatever order the executor runs its handlers.
+///
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class request_batches {
@@ -49,18 +52,24 @@ class request_batches {
   /// One request, from its start until its answer, also while it goes alone. A local variable of the caller.
   class seat {
    public:
+    /// Counts the request as under way. It joins no batch before enter().
     /// @param answer  is filled in if is_answered().
-    seat(request_batches& in, time_point deadline, group_answer& answer) noexcept
-        : of_(in), is_first_(in.seats_.empty()), inside_(in.seats_), deadline_(deadline), answer_(answer) {}
+    seat(request_batches& batches, time_point deadline, group_answer& answer) noexcept
+        : of_(batches),
+          is_first_(batches.seats_.empty()),
+          inside_(batches.seats_),
+          deadline_(deadline),
+          answer_(answer) {}
     seat(const seat&) = delete;
     ~seat() {
       if ((batch_ || is_counted_ || is_next_) && !inside_.owner_is_gone()) of_.leave(*this);
     }
 
-    /// A batch has the limit of its most patient caller. After this call the request joins no batch whose first
+    /// A batch has the latest deadline of its callers. After this call the request joins no batch whose first
     /// deadline is more than `slack` away from its own.
     void keep_deadline(duration slack) noexcept { slack_ = slack; }
 
+    /// Copies the request into the open batch, unless it must go alone.
     void enter(bytes_view request) {
       if (byte_buffer* const to = enter(request.size())) to->append(request);
     }
@@ -74,8 +83,10 @@ class request_batches {
       if (!batch_ && !is_answered_) of_.go_alone(*this);
       return batch_ != nullptr;
     }
+    /// Waits until the batch has ended or a deadline in it has passed. @pre must_wait() has just returned true.
     awaitable<void> wait() { return batch_->changed.wait_at(place_); }
 
+    /// Whether the batch has brought the answer. If not, the caller sends the request alone.
     [[nodiscard]] bool is_answered() const noexcept { return is_answered_; }
     /// Whether the request may have taken effect, although it has no answer.
     [[nodiscard]] bool is_doubtful() const noexcept { return is_doubtful_; }
@@ -109,6 +120,7 @@ class request_batches {
         senders_(env.get_executor()),
         seats_(env.get_executor()) {}
 
+  /// Starts to gather requests, and sends each batch with `call`.
   /// @param owner  of this object and of what `call` uses. The senders share it until close(). Without an owner, await
   ///   join() before destroying this.
   void send_by(batch_call call, batch_target target, std::weak_ptr<void> owner = {}) {
@@ -119,7 +131,7 @@ class request_batches {
 
   /// From now on every request goes alone. The batches that are sent already complete.
   void close();
-  /// Call close() first. Cancellation: not honoured.
+  /// Waits for the batches that are under way. Call close() first. Cancellation: not honoured.
   awaitable<void> join() {
     co_await senders_.join();
     co_await deadlines_.join();
@@ -222,13 +234,13 @@ inline call_effect effect_of_batch(const rpc_status& ended) {
   return ended.outcome_unknown() || has_thrown ? call_effect::unknown : call_effect::not_applied;
 }
 
-/// Calls a group's batch_method on a connection, as a batch_call. It does not wait for one: `over` may be null.
+/// Calls a group's batch_method on a connection, as a batch_call. It does not wait for one: `connection` may be null.
 template <class Peer>
-awaitable<call_effect> call_batch(std::shared_ptr<Peer> over, bytes_view arguments, byte_buffer& answers,
+awaitable<call_effect> call_batch(std::shared_ptr<Peer> connection, bytes_view arguments, byte_buffer& answers,
                                   duration limit) {
-  if (!over) co_return call_effect::not_applied;
+  if (!connection) co_return call_effect::not_applied;
   constexpr std::size_t window = std::size_t{16} << 20;  // every item is kept anyway
-  typename Peer::stream_type items = co_await over->open_stream(batch_method, arguments, limit, window);
+  typename Peer::stream_type items = co_await connection->open_stream(batch_method, arguments, limit, window);
   for (;;) {
     const std::optional<bytes_view> item = co_await items.next();
     if (!item) break;
@@ -239,10 +251,10 @@ awaitable<call_effect> call_batch(std::shared_ptr<Peer> over, bytes_view argumen
 
 /// The same for a program's own `method`, which answers in one piece.
 template <class Peer>
-awaitable<call_effect> call_batch(std::shared_ptr<Peer> over, std::uint32_t method, bytes_view arguments,
+awaitable<call_effect> call_batch(std::shared_ptr<Peer> connection, std::uint32_t method, bytes_view arguments,
                                   byte_buffer& answers, duration limit) {
-  if (!over) co_return call_effect::not_applied;
-  const rpc_status ended = co_await over->call(method, arguments, answers, limit);
+  if (!connection) co_return call_effect::not_applied;
+  const rpc_status ended = co_await connection->call(method, arguments, answers, limit);
   if (!ended.ok()) answers.clear();
   co_return effect_of_batch(ended);
 }
@@ -256,7 +268,7 @@ byte_buffer* request_batches<Env>::enter(seat& which, std::size_t bytes) {
   paused_until_.reset();
   if (open_ && (open_->count == most_requests || open_->arguments.size() + bytes > most_bytes)) end_gathering();
   if (open_ && std::chrono::abs(which.deadline_ - open_->seats.front()->deadline_) > which.slack_) end_gathering();
-  // A large request is not copied. It takes a seat only to go after the earlier ones.
+  // A large request is not copied. It takes a slot only to go after the earlier ones.
   const bool is_large = bytes > most_bytes;
   if (is_large && unsent_.empty() && waking_ == 0) return nullptr;
   if (!open_) open();
@@ -307,7 +319,7 @@ void request_batches<Env>::end_call() {
   if (open_ && has_room_for_call()) start(*open_);
 }
 
-// If the batch is not sent yet, the empty seat dissolves it, so that the abandoned request is never sent.
+// If the batch is not sent yet, the empty slot dissolves it, so that the abandoned request is never sent.
 template <environment Env>
 void request_batches<Env>::leave(seat& which) {
   end_waking(which);
@@ -362,7 +374,7 @@ awaitable<void> request_batches<Env>::keep_sending(batch& mine, sender_mark mark
   }
 }
 
-/// @return the call's limit, which suits the most patient caller.
+/// @return the call's limit, which reaches the latest deadline of its callers.
 template <environment Env>
 duration request_batches<Env>::begin_sending(batch& which) {
   if (open_ == &which) open_ = nullptr;

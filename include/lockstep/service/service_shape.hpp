@@ -1,6 +1,5 @@
-// [building material] service_shape: the version of a service and the shapes of all its types, and the rules by which a
-// group's members agree on them. Pure. docs/changing.md explains the rules, and docs/formats.md has the grammar of the
-// text:
+// service_shape: the version of a service and the shapes of all its types, and the rules by which a group's members
+// agree on them. Pure. docs/changing.md explains the rules, and docs/formats.md has the grammar of the text:
 //
 //   version 2
 //   state {all:map<string,i64>}

@@ -1,4 +1,4 @@
-// [building material] The requests that a group with sessions stores in its log, and their responses. Pure.
+// The requests that a group with sessions stores in its log, and their responses. Pure.
 //
 //   request, little-endian
 //     open         | 1 u8 | expiry_ns u64 | max_sessions u32 | window u32 | max_response_bytes u32 |
@@ -44,6 +44,7 @@ struct session_limits {
   std::uint32_t window = 64;                          ///< usable sequence numbers after the acknowledged one
   std::uint32_t max_response_bytes = 4096;            ///< a longer response is sent, but not kept for a retry
 
+  /// Whether the limits allow at least one session and one command.
   [[nodiscard]] bool sound() const noexcept { return max_sessions != 0 && window != 0; }
   friend bool operator==(const session_limits&, const session_limits&) = default;
 };
@@ -78,6 +79,7 @@ struct keep_session_alive {
   friend bool operator==(const keep_session_alive&, const keep_session_alive&) = default;
 };
 
+/// Ends a session before it expires, and frees its kept responses.
 struct close_session {
   session_id session = 0;
 
@@ -86,6 +88,7 @@ struct close_session {
 
 using session_request = std::variant<open_session, session_command, keep_session_alive, close_session>;
 
+/// The first byte of each response.
 enum class session_status : std::uint8_t {
   done = 0,
   unknown_session = 1,  ///< never opened, closed, expired or evicted; the outcome of its commands is unknown
@@ -146,14 +149,16 @@ inline session_id session_of(bytes_view request) noexcept {
 
 }  // namespace detail
 
-/// Appends `request` to `to`. Its fields must meet the constraints above.
-void encode_session_request(byte_buffer& to, const session_request& request);
+/// Appends `request` to `buffer`. Its fields must meet the constraints above.
+void encode_session_request(byte_buffer& buffer, const session_request& request);
 
-/// @return a view into `from`; nothing unless `from` is exactly one encoded request.
-std::optional<session_request> decode_session_request(bytes_view from) noexcept;
+/// Decodes the payload of a record without copying its command.
+/// @return a view into `bytes`; nothing unless `bytes` is exactly one encoded request.
+std::optional<session_request> decode_session_request(bytes_view bytes) noexcept;
 
-/// @return a view into `from`; nothing unless `from` is a response.
-std::optional<session_response> decode_session_response(bytes_view from) noexcept;
+/// Splits a result into its status and its body.
+/// @return a view into `bytes`; nothing unless `bytes` is a response.
+std::optional<session_response> decode_session_response(bytes_view bytes) noexcept;
 
 /// Returns the session in a response to open_session, if there is one.
 std::optional<session_id> decode_opened_session(const session_response& response) noexcept;

@@ -1,5 +1,4 @@
-// [building material] session_table: records which commands of each client were applied, and their responses (Ongaro's
-// dissertation, section 6.3). Pure: it depends only on the applied entries, so it is the same on every node.
+// The table of a group's client sessions, and its encoding.
 //
 //   encoded, little-endian; equal tables have equal bytes
 //     | version u8, 1 | time_ns u64 | limits, as in open_session | sessions u32 | session after session |
@@ -11,8 +10,6 @@
 //   version 4, once a leader has promised grace, has | its term u64, or 0 | after those
 //   a response, ascending by sequence
 //     | sequence u64 | kept u8, 0 or 1 | when kept: u32 length and that many bytes |
-//
-// Its memory is bounded by max_sessions * window * (max_response_bytes and about 100 bytes).
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -38,6 +35,11 @@
 
 namespace lockstep::replicated {
 
+/// Records which commands of each client were applied, and their responses (Ongaro's dissertation, section 6.3). It
+/// depends only on the applied entries, so it is the same on every node.
+///
+/// Its memory is bounded by max_sessions * window * (max_response_bytes and about 100 bytes).
+///
 /// Thread safety: none.
 class session_table {
  public:
@@ -54,13 +56,18 @@ class session_table {
 
   // --- requests of the entry given to advance()
 
+  /// Opens a session, whose id is id_base() plus the entry's index. Unless has_own_limits(), `limits` then apply to all
+  /// sessions, and the least recently used ones are evicted to make room.
   session_id open(const session_limits& limits);
   /// Marks the session as used and records the acknowledgement.
   /// @return nothing if the caller must apply the command and pass its response to keep_response().
   std::optional<known_answer> answer_to(const session_command& command);
+  /// Records that the command was applied, and keeps its answer for a retry unless that exceeds max_response_bytes.
   void keep_response(const session_command& command, bytes_view answer);
-  session_status keep_alive(const keep_session_alive& kept);
-  session_status close(const close_session& closed);
+  /// Marks the session as used and records the acknowledgement. @return done, or unknown_session.
+  session_status keep_alive(const keep_session_alive& request);
+  /// Drops the session with its responses. @return done, or unknown_session.
+  session_status close(const close_session& request);
   /// From now on each session keeps the limits that it was opened with, and none is evicted. Idempotent.
   void keep_own_limits();
   /// Stores the text that the group has agreed on. @pre has_own_limits()
@@ -76,8 +83,9 @@ class session_table {
   /// Promises that all sessions are renewed if the leader of `term` is replaced. 0 withdraws the promise.
   /// @pre group() is not 0.
   void promise_grace(epoch_t term) noexcept { grace_term_ = term; }
+  /// Whether a promise of promise_grace() is in force.
   [[nodiscard]] bool promises_grace() const noexcept { return grace_term_.value_or(0) != 0; }
-  /// Keeps that promise. Call it for each entry, before advance().
+  /// Keeps the promise of promise_grace() when the term changes. Call it for each entry, before advance().
   void follow_term(epoch_t term, std::uint64_t time_ns) {
     if (!promises_grace() || grace_term_ == term) return;
     grace_term_ = 0;
@@ -87,34 +95,45 @@ class session_table {
   /// Returns the sessions that expired, were closed or were evicted since the last call, in the same order on every
   /// node. Collection starts with collect_ended().
   [[nodiscard]] std::vector<session_id> take_ended();
+  /// From now on, remembers each session that ends until take_ended() returns it.
   void collect_ended() noexcept { collects_ended_ = true; }
 
   // --- state
 
+  /// The greatest log time of the entries so far.
   [[nodiscard]] std::uint64_t time_ns() const noexcept { return time_ns_; }
+  /// The number of sessions that have not ended.
   [[nodiscard]] std::size_t size() const noexcept { return sessions_.size(); }
+  /// Whether that session was opened and has not ended.
   [[nodiscard]] bool contains(session_id id) const;
   /// The answer to a command that was applied and is not acknowledged yet. Unlike answer_to(), this changes nothing.
   [[nodiscard]] std::optional<known_answer> kept_answer(const session_command& command) const;
 
   /// The log time before which this keepalive succeeds, if its session is also used at `used_ns`; 0: it fails anyway.
-  [[nodiscard]] std::uint64_t usable_until(const keep_session_alive& kept, std::uint64_t used_ns) const;
+  [[nodiscard]] std::uint64_t usable_until(const keep_session_alive& request, std::uint64_t used_ns) const;
+  /// Whether promise_grace() was ever called, which needs version 4 of the encoding.
   [[nodiscard]] bool knows_grace() const noexcept { return grace_term_.has_value(); }
   /// The group of the last begin_history(), or 0.
   [[nodiscard]] std::uint32_t group() const noexcept { return group_; }
+  /// The number that is added to an entry's index to make a session's id. It is 0 before begin_history().
   [[nodiscard]] std::uint64_t id_base() const noexcept { return id_base_; }
+  /// Whether keep_own_limits() has taken effect.
   [[nodiscard]] bool has_own_limits() const noexcept { return has_own_limits_; }
+  /// The text of the last agree(), which is a service's shape. It is empty before the first.
   [[nodiscard]] const std::string& agreed() const noexcept { return agreed_; }
   /// The log time at which the next session expires. If that is after `now_ns`, it may be an earlier time after it.
   [[nodiscard]] std::optional<std::uint64_t> next_expiry_ns(std::uint64_t now_ns);
 
-  void encode(byte_buffer& to) const { encode(to, responses_are::kept); }
+  /// Appends the whole table to `buffer`. Equal tables have equal bytes.
+  void encode(byte_buffer& buffer) const { encode(buffer, responses_are::kept); }
   /// Like encode(), without the responses' bytes: members may word an answer differently.
-  void encode_for_comparing(byte_buffer& to) const { encode(to, responses_are::left_out); }
+  void encode_for_comparing(byte_buffer& buffer) const { encode(buffer, responses_are::left_out); }
+  /// Whether an encoding includes the bytes of the responses.
   enum class responses_are : bool { kept, left_out };
   /// Appends the same bytes in pieces. The table must not change in between.
-  /// @param after  0 at first, then the last result. @return 0 after the last piece.
-  [[nodiscard]] session_id encode_piece(byte_buffer& to, responses_are responses, session_id after) const;
+  /// @param resume_id  0 at first, then the last result. @return 0 after the last piece.
+  [[nodiscard]] session_id encode_piece(byte_buffer& buffer, responses_are responses, session_id resume_id) const;
+  /// Reads a table from a snapshot.
   /// @return nothing when `bytes` are not exactly what encode() appends for some table.
   static std::optional<session_table> decode(bytes_view bytes);
 

@@ -1,19 +1,4 @@
-// [building material] sessions: wraps a state machine so that each command is applied exactly once, even if its client
-// retries.
-//
-//   kv::machine keys;                        // any state_machine
-//   raft::sessions machine(keys);            // a state_machine whose entries are session_requests
-//   machine.apply(next, response);
-//
-// A client opens a session and numbers its commands. If it gets no answer, it resends the command with the same number
-// to the current leader. The table of responses is part of the state: it is built from the log alone and included in
-// every snapshot.
-//
-// If the machine has `void session_ended(session_id gone, const entry& by)`, that is called for each session that ends,
-// before the command that revealed the end is applied. A lock service can release the session's locks there.
-//
-// Limits. An expired or evicted session loses its responses. Its commands are then rejected and never applied again,
-// but the client cannot learn the outcome of the last ones.
+// The group's side of client sessions. service/session_command.hpp has the bytes of the requests.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"
@@ -48,11 +33,30 @@ template <class M>
 concept service_machine = M::is_service;
 }  // namespace detail
 
-/// See the top of this file, and session_command.hpp for the bytes. The machine is given each command's own payload,
-/// and a log time that never goes back. Thread safety: none.
+/// Wraps a state machine so that each command is applied exactly once, even if its client retries. The machine is given
+/// each command's own payload, and a log time that never goes back.
+///
+/// @code
+///   kv::machine keys;                        // any state_machine
+///   raft::sessions machine(keys);            // a state_machine whose entries are session_requests
+///   machine.apply(next, response);
+/// @endcode
+///
+/// A client opens a session and numbers its commands. If it gets no answer, it resends the command with the same number
+/// to the current leader. The table of responses is part of the state: it is built from the log alone and included in
+/// every snapshot.
+///
+/// If the machine has `void session_ended(session_id gone, const entry& by)`, that is called for each session that
+/// ends, before the command that revealed the end is applied. A lock service can release the session's locks there.
+///
+/// Limits. An expired or evicted session loses its responses. Its commands are then rejected and never applied again,
+/// but the client cannot learn the outcome of the last ones.
+///
+/// Thread safety: none.
 template <state_machine Machine>
 class sessions {
  public:
+  /// Starts with no session.
   /// @param machine  must outlive this, and be changed only through it.
   explicit sessions(Machine& machine) noexcept : machine_(machine) { watch_ends(); }
   sessions(const sessions&) = delete;
@@ -62,28 +66,40 @@ class sessions {
   void apply(const entry& next, byte_buffer& result);
 
   /// Writes the table (a u64 length and that many bytes; see session_table.hpp), then the machine's snapshot.
-  awaitable<void> snapshot(snapshot_sink& to);
+  awaitable<void> snapshot(snapshot_sink& sink);
+  /// Replaces the table and the machine's state by what snapshot() has written.
   /// @throws system_error: errc::malformed, errc::truncated, and what the source and the machine throw.
-  awaitable<void> restore(snapshot_source& from);
+  awaitable<void> restore(snapshot_source& source);
 
-  awaitable<void> digest(snapshot_sink& to);
+  /// Writes what the members compare: the machine's digest or snapshot, then the table without the bytes of its
+  /// responses.
+  awaitable<void> digest(snapshot_sink& sink);
 
-  /// The machine's mark includes the table, so that both are stored at the same record.
+  /// Loads the table from the machine's stored mark, and returns the node's part of that mark. The machine's mark
+  /// includes the table, so that both are stored at the same record.
   std::optional<std::string> stored() requires stored_machine<Machine>;
+  /// Commits the machine with a mark that holds both `mark` and the whole table.
   void commit(std::string_view mark) requires stored_machine<Machine>;
+  /// Makes the commits durable, if the machine has a sync() of its own.
   awaitable<void> sync() { return detail::sync_of(machine_); }
   /// The size of the last mark.
   [[nodiscard]] std::size_t mark_bytes() const noexcept { return mark_.size(); }
 
+  /// The machine's version. Members compare their states only if it is equal.
   [[nodiscard]] std::uint64_t compared_format() const noexcept { return detail::format_of(machine_); }
+  /// The part of a response that must be equal on all members: its status, and the compared part of the machine's
+  /// answer.
   static bytes_view compared_part(bytes_view result) noexcept {
     return result.first(1 + detail::compared_part_of<Machine>(result.subspan(1)).size());
   }
 
+  /// The sessions as of the last applied entry.
   [[nodiscard]] const session_table& table() const noexcept { return table_; }
+  /// When a leader must next write a record to expire a session; see session_table::next_expiry_ns().
   [[nodiscard]] std::optional<std::uint64_t> next_expiry_ns(std::uint64_t now_ns) {
     return table_.next_expiry_ns(now_ns);
   }
+  /// The feed of the wrapped machine.
   [[nodiscard]] change_feed& changes() noexcept requires publishing_machine<Machine> { return machine_.changes(); }
 
  private:
@@ -238,40 +254,40 @@ inline awaitable<void> encode_table(const session_table& table, session_table::r
 }  // namespace detail
 
 template <state_machine Machine>
-awaitable<void> sessions<Machine>::snapshot(snapshot_sink& to) {
+awaitable<void> sessions<Machine>::snapshot(snapshot_sink& sink) {
   byte_buffer bytes(sizeof(std::uint64_t));
   bytes.resize(sizeof(std::uint64_t));
-  co_await detail::encode_table(table_, session_table::responses_are::kept, bytes, to.offered_hold);
+  co_await detail::encode_table(table_, session_table::responses_are::kept, bytes, sink.offered_hold);
   store_le(bytes.data(), std::uint64_t{bytes.size() - sizeof(std::uint64_t)});
-  detail::sink_after rest(bytes.view(), to);
+  detail::sink_after rest(bytes.view(), sink);
   co_await machine_.snapshot(rest);
   co_await rest.write_first();
 }
 
 template <state_machine Machine>
-awaitable<void> sessions<Machine>::digest(snapshot_sink& to) {
+awaitable<void> sessions<Machine>::digest(snapshot_sink& sink) {
   byte_buffer bytes;
-  co_await detail::encode_table(table_, session_table::responses_are::left_out, bytes, to.offered_hold);
-  co_await detail::digest_of(machine_, to);
-  co_await to.write(bytes.view());
+  co_await detail::encode_table(table_, session_table::responses_are::left_out, bytes, sink.offered_hold);
+  co_await detail::digest_of(machine_, sink);
+  co_await sink.write(bytes.view());
 }
 
 template <state_machine Machine>
-awaitable<void> sessions<Machine>::restore(snapshot_source& from) {
+awaitable<void> sessions<Machine>::restore(snapshot_source& source) {
   constexpr std::size_t piece = std::size_t{64} << 10;
   std::array<std::byte, sizeof(std::uint64_t)> length;
   const mutable_bytes header(length);
-  co_await read_whole(from, header);
+  co_await read_whole(source, header);
   byte_buffer bytes;
   // Read in pieces, so that a corrupt length hits the end of the source before it exhausts memory.
   for (auto left = load_le<std::uint64_t>(length.data()); left != 0;) {
     const std::size_t count = static_cast<std::size_t>(std::min<std::uint64_t>(left, piece));
     const mutable_bytes next(bytes.extend(count), count);
-    co_await read_whole(from, next);
+    co_await read_whole(source, next);
     left -= count;
   }
   session_table table = load_table(bytes.view());
-  co_await machine_.restore(from);
+  co_await machine_.restore(source);
   table_ = std::move(table);
   watch_ends();
 }

@@ -1,5 +1,5 @@
-// [building material] shape: describes how base/values.hpp encodes a type, so that two programs can compare their
-// types. Pure. service/detail/shape_of.hpp derives a shape, and docs/formats.md has the grammar of its text:
+// shape: describes how base/values.hpp encodes a type, so that two programs can compare their types. Pure.
+// service/detail/shape_of.hpp derives a shape, and docs/formats.md has the grammar of its text:
 //
 //   {who:string,amounts:map<string,i64>,kind:variant<cash:{},card:{number:u64}>}
 //

@@ -1,14 +1,4 @@
-// thread_client: a client of a service for programs without coroutines. It has its own thread, and any thread may
-// call it.
-//
-// @code
-//   raft::thread_client<accounts> client(cluster);
-//   const std::int64_t balance = client.apply(add{5}).get();             // blocks, or keep the future
-//   client.apply(add{5}, [](std::future<std::int64_t> done) { ... });    // done.get() returns or throws at once
-// @endcode
-//
-// Callbacks run on the client's thread, one at a time. A callback may start calls. It must not wait for one, destroy
-// the client, or throw: as on any thread, an exception ends the process. While it runs, all other calls wait.
+// A client of a service for programs without coroutines.
 #pragma once
 
 #include "lockstep/async/task_group.hpp"
@@ -30,8 +20,19 @@
 
 namespace lockstep::replicated {
 
-/// See the top of this file. Calls may overlap, and are then applied in any order. Their futures throw what
-/// service::client throws.
+/// A client of a service for programs without coroutines. It has its own thread, and any thread may call it.
+///
+/// @code
+///   raft::thread_client<accounts> client(cluster);
+///   const std::int64_t balance = client.apply(add{5}).get();             // blocks, or keep the future
+///   client.apply(add{5}, [](std::future<std::int64_t> done) { ... });    // done.get() returns or throws at once
+/// @endcode
+///
+/// Calls may overlap, and are then applied in any order. Their futures throw what service_client throws.
+///
+/// Callbacks run on the client's thread, one at a time. A callback may start calls. It must not wait for one, destroy
+/// the client, or throw: as on any thread, an exception ends the process. While it runs, all other calls wait.
+///
 /// Thread safety: any thread may call any function. While the destructor runs, only callbacks may.
 template <class Service>
 class thread_client {
@@ -42,9 +43,9 @@ class thread_client {
   /// Connects at the first call.
   /// @param environment  such as its encryption (lockstep/tls.hpp).
   /// @throws invalid_argument: no member was given.
-  explicit thread_client(const cluster& of, client_options options = client_options(),
+  explicit thread_client(const cluster& group, client_options options = client_options(),
                          real::env_options environment = real::env_options())
-      : env_(io_.get_executor(), std::move(environment)), client_(env_, of, std::move(options)) {}
+      : env_(io_.get_executor(), std::move(environment)), client_(env_, group, std::move(options)) {}
   thread_client(const thread_client&) = delete;
   thread_client& operator=(const thread_client&) = delete;
 
@@ -55,33 +56,35 @@ class thread_client {
     thread_.join();
   }
 
-  /// Applies `wanted` exactly once. @param limit  how long to retry.
+  /// Applies `request` exactly once. @param limit  how long to retry.
   template <class Request>
-  std::future<answer_to<Request>> apply(Request wanted, duration limit = duration::max()) {
-    return call<answer_to<Request>>(applying(std::move(wanted), limit));
+  std::future<answer_to<Request>> apply(Request request, duration limit = duration::max()) {
+    return call<answer_to<Request>>(applying(std::move(request), limit));
   }
-  /// @param done  is called once, with a future that is ready.
+  /// Applies `request` exactly once, and reports the outcome on the client's thread.
+  /// @param callback  is called once, with a future that is ready.
   template <class Request, std::invocable<std::future<answer_to<Request>>> Callback>
-  void apply(Request wanted, Callback done, duration limit = duration::max()) {
-    call<answer_to<Request>>(applying(std::move(wanted), limit), std::move(done));
+  void apply(Request request, Callback callback, duration limit = duration::max()) {
+    call<answer_to<Request>>(applying(std::move(request), limit), std::move(callback));
   }
 
   /// A linearizable read: it sees every request that was applied before.
   template <class Request>
-  std::future<answer_to<Request>> read(Request wanted, duration limit = duration::max()) {
-    return call<answer_to<Request>>(reading(std::move(wanted), limit));
+  std::future<answer_to<Request>> read(Request request, duration limit = duration::max()) {
+    return call<answer_to<Request>>(reading(std::move(request), limit));
   }
+  /// A linearizable read that calls `callback` once on the client's thread, with a future that is ready.
   template <class Request, std::invocable<std::future<answer_to<Request>>> Callback>
-  void read(Request wanted, Callback done, duration limit = duration::max()) {
-    call<answer_to<Request>>(reading(std::move(wanted), limit), std::move(done));
+  void read(Request request, Callback callback, duration limit = duration::max()) {
+    call<answer_to<Request>>(reading(std::move(request), limit), std::move(callback));
   }
 
   /// Calls `next` with a ready `std::future<watched<change>>` for each change or gap; see basic_group_client::watch().
   /// The watch ends when `next` returns false, or after a future that throws.
   template <class Callback>
-  void watch(Callback next, std::string topic = {}, std::optional<index_t> after = std::nullopt) {
-    asio::post(io_, [this, next = std::move(next), topic = std::move(topic), after]() mutable {
-      start(follow(client_.watch(std::move(topic), after), std::move(next)));
+  void watch(Callback next, std::string topic = {}, std::optional<index_t> last_seen = std::nullopt) {
+    asio::post(io_, [this, next = std::move(next), topic = std::move(topic), last_seen]() mutable {
+      start(follow(client_.watch(std::move(topic), last_seen), std::move(next)));
     });
   }
 

@@ -1,6 +1,4 @@
-// [building material] service_client: the base of the class `client` of a service. See raft/service.hpp.
-//
-// Before its first request it compares its types with the group's, and refuses a request that would be misread.
+// The base of the class `client` of a service.
 #pragma once
 
 #include "lockstep/service/client.hpp"
@@ -116,7 +114,10 @@ class typed_watch {
 
 }  // namespace detail
 
-/// A client with a service's requests. Thread safety: none; use it on the environment's executor only.
+/// A client that sends a service's typed requests, and returns their typed answers. Before its first request it
+/// compares its types with the group's, and refuses a request that would be misread. basic_service has an example.
+///
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env, class Service>
 class service_client {
   using state = typename Service::state_type;
@@ -125,38 +126,39 @@ class service_client {
   using untyped_client = typename Service::engine::template client<Env>;
 
  public:
+  /// Takes the group's name from `group`, and also the addresses unless `options` has some.
   /// @param env  must exist for as long as its executor runs.
-  service_client(Env& env, const cluster& of, client_options options)
-      : parts_(std::make_shared<parts>(env, with_members(of, std::move(options)))) {}
+  service_client(Env& env, const cluster& group, client_options options)
+      : parts_(std::make_shared<parts>(env, with_members(group, std::move(options)))) {}
   service_client(const service_client&) = delete;
   service_client& operator=(const service_client&) = delete;
 
-  /// Applies `wanted` exactly once, retrying across leader changes and lost connections.
-  /// @param wanted  is encoded before this returns, so it may be a temporary, also in a call of co_spawn.
+  /// Applies `request` exactly once, retrying across leader changes and lost connections.
+  /// @param request  is encoded before this returns, so it may be a temporary, also in a call of co_spawn.
   /// @param limit  how long to retry.
   /// @throws rejected: the state has thrown it.
-  /// @throws call_error, whose effect() says whether `wanted` was applied. Its codes are those of group_answer, and
+  /// @throws call_error, whose effect() says whether `request` was applied. Its codes are those of group_answer, and
   ///   remote_failure when not all members can apply this request.
   /// Cancellation: throws operation_aborted; the outcome is unknown.
   template <class Request>
-  auto apply(const Request& wanted, duration limit = duration::max()) {
-    return typed::template call<detail::applied_answer<state, Request>>(calls(), typed::encode(part::apply, wanted),
+  auto apply(const Request& request, duration limit = duration::max()) {
+    return typed::template call<detail::applied_answer<state, Request>>(calls(), typed::encode(part::apply, request),
                                                                         limit);
   }
   /// A linearizable read: it sees every request that was applied before. Otherwise as apply().
   template <class Request>
-  auto read(const Request& wanted, duration limit = duration::max()) {
-    return typed::template call<read_answer<Request>>(calls(), query(wanted), limit);
+  auto read(const Request& request, duration limit = duration::max()) {
+    return typed::template call<read_answer<Request>>(calls(), query(request), limit);
   }
   /// Like read(), and also returns the last record that the answer reflects.
   template <class Request>
-  auto read_at(const Request& wanted, duration limit = duration::max()) {
-    return typed::template call<read_answer<Request>, answer_at<read_answer<Request>>>(calls(), query(wanted), limit);
+  auto read_at(const Request& request, duration limit = duration::max()) {
+    return typed::template call<read_answer<Request>, answer_at<read_answer<Request>>>(calls(), query(request), limit);
   }
   /// Like read_at(), from any member that is up, even without a quorum. It may miss any number of requests.
   template <class Request>
-  auto read_stale(const Request& wanted, duration limit = duration::max()) {
-    detail::service_call asked = query(wanted);
+  auto read_stale(const Request& request, duration limit = duration::max()) {
+    detail::service_call asked = query(request);
     asked.may_be_stale = true;
     return typed::template call<read_answer<Request>, answer_at<read_answer<Request>>>(calls(), std::move(asked),
                                                                                        limit);
@@ -164,9 +166,9 @@ class service_client {
 
   /// Watches the state's changes; see basic_group_client::watch(). `next()` returns a `watched<change>`, whose `change`
   /// is empty at a gap.
-  [[nodiscard]] auto watch(std::string topic = {}, std::optional<index_t> after = std::nullopt) {
+  [[nodiscard]] auto watch(std::string topic = {}, std::optional<index_t> last_seen = std::nullopt) {
     static_assert(detail::publishes<state>, "the state publishes nothing: it has no type `change`");
-    return detail::typed_watch<Env, typename state::change>(untyped().watch(std::move(topic), after), calls());
+    return detail::typed_watch<Env, typename state::change>(untyped().watch(std::move(topic), last_seen), calls());
   }
 
   /// The current session; 0 before the first apply(). A lost session is replaced by a new one.

@@ -1,16 +1,4 @@
-// [building material] service_member: a member of a service as an object, for a program that does more than run
-// it.
-//
-// @code
-//   bank state("accounts.db");
-//   raft::member_options with;
-//   with.on_event = [](const raft::member_event& it) { spdlog::info("{}", it.text); };
-//   const auto member = co_await banking::open(env, cluster, 1, state, "bank-1", raft::node_options(), with);
-//   member->while_leading([&] { return pay_interest(*member); });
-//   tasks.spawn(member->run());
-//   ...
-//   const std::int64_t balance = co_await member->apply(deposit);
-// @endcode
+// A member of a service as an object.
 #pragma once
 
 #include "lockstep/service/cluster.hpp"
@@ -97,7 +85,20 @@ class local_calls final : public service_calls<Env> {
 
 }  // namespace detail
 
-/// Made by service::open(). Thread safety: none; use it on the environment's executor only.
+/// A member of a service as an object, for a program that does more than run it. basic_service::open() makes one.
+///
+/// @code
+///   bank state("accounts.db");
+///   raft::member_options serving;
+///   serving.on_event = [](const raft::member_event& it) { spdlog::info("{}", it.text); };
+///   const auto member = co_await banking::open(env, cluster, 1, state, "bank-1", raft::node_options(), serving);
+///   member->while_leading([&] { return pay_interest(*member); });
+///   tasks.spawn(member->run());
+///   ...
+///   const std::int64_t balance = co_await member->apply(deposit);
+/// @endcode
+///
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env, class Service>
 class service_member {
   using state_type = typename Service::state_type;
@@ -114,24 +115,24 @@ class service_member {
     return engine::serve(env_, *member_, listen_, certain_address_, std::move(options));
   }
 
-  /// Applies `wanted` exactly once, through the leader; see service_client::apply(). The member's own session expires
+  /// Applies `request` exactly once, through the leader; see service_client::apply(). The member's own session expires
   /// when it is idle. A request that not every member has yet waits for their upgrade, within `limit`.
   template <class Request>
-  auto apply(const Request& wanted, duration limit = duration::max()) {
+  auto apply(const Request& request, duration limit = duration::max()) {
     return typed::template call<detail::applied_answer<state_type, Request>>(
-        calls_, typed::encode(detail::service_part::apply, wanted), limit);
+        calls_, typed::encode(detail::service_part::apply, request), limit);
   }
   /// A linearizable read: under Raft of the local state, otherwise at the leader.
   /// @throws call_error: not_leader, closed; and what the state throws.
   template <class Request>
-  awaitable<detail::read_answer<state_type, Request>> read(Request wanted, duration limit = duration::max()) {
+  awaitable<detail::read_answer<state_type, Request>> read(Request request, duration limit = duration::max()) {
     if constexpr (engine::followers_read) {
       const error_code late = co_await member_->read_barrier(limit);
       if (late) throw call_error(late, late.message(), call_effect::not_applied);
-      co_return machine_.answer_to(wanted);
+      co_return machine_.answer_to(request);
     } else {
       auto asking = typed::template call<detail::read_answer<state_type, Request>>(
-          calls_, typed::encode(detail::service_part::read, wanted), limit);
+          calls_, typed::encode(detail::service_part::read, request), limit);
       co_return co_await std::move(asking);
     }
   }
@@ -139,16 +140,16 @@ class service_member {
   /// it from its `previous` type, each call after a change migrates a copy.
   [[nodiscard]] const state_type& state() const noexcept(!detail::migrates<state_type>) { return machine_.state(); }
 
-  /// See basic_serving_member::while_leading().
+  /// Runs `work` while this member leads. Call it before run(); see basic_serving_member::while_leading().
   void while_leading(std::function<awaitable<void>()> work) { member_->while_leading(std::move(work)); }
 
   /// A raft::node_status under Raft, otherwise a member_view.
   [[nodiscard]] auto status() const { return member_->status(); }
-  /// A deposed leader notices late.
+  /// Whether this member believes that it leads. A deposed leader notices late.
   [[nodiscard]] bool leads() const { return member_->leads(); }
   /// Why clients should use another member. Empty: this one is ready.
   [[nodiscard]] std::string not_ready() const { return member_->not_ready(); }
-  /// Prometheus text; docs/embedding.md has the names.
+  /// The member's metrics in Prometheus' text format; docs/embedding.md has the names.
   [[nodiscard]] std::string metrics_text() const { return member_->metrics_text(); }
   /// Compares the whole states of all members; see raft::basic_node_base::check_state().
   awaitable<error_code> check_state(duration limit) { return member_->check_state(limit); }

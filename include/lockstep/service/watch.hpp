@@ -1,18 +1,4 @@
-// [building material] watch: a client's stream of the changes that a group's state machine publishes
-// (state/change_feed.hpp).
-//
-// @code
-//   auto watch = client.watch("gold");                       // a raft::client
-//   for (;;) {
-//     const auto next = co_await watch.next();
-//     if (next.change) use(next.change->body); else use_all(co_await client.read(everything));
-//   }
-// @endcode
-//
-// Changes arrive in log order, each once. If the connection or the member fails, the watch resumes at another member
-// after the last change that it returned. If that member no longer has the next changes, the watch reports a gap.
-// So it does in another group. In a restored or recovered group, a watch from a given index begins with a gap,
-// unless that is the index of its client's last read.
+// A client's watch of the changes in a group.
 #pragma once
 
 #include "lockstep/base/fields.hpp"
@@ -31,20 +17,41 @@
 
 namespace lockstep::replicated {
 
-/// See the top of this file. A watch may outlive its client, but the client's close() ends it.
+/// A client's stream of the changes that a group's state machine publishes to its change_feed.
+///
+/// @code
+///   auto watch = client.watch("gold");                       // a raft::client
+///   for (;;) {
+///     const auto next = co_await watch.next();
+///     if (next.change) use(next.change->body); else use_all(co_await client.read(everything));
+///   }
+/// @endcode
+///
+/// Changes arrive in log order, each once. If the connection or the member fails, the watch resumes at another member
+/// after the last change that it returned. If that member no longer has the next changes, the watch reports a gap.
+/// It also reports one if it resumes in another group. In a group from raft::restore_group() or raft::recover_group(),
+/// a watch from a given index begins with a gap, unless that is the index of its client's last read.
+///
+/// A watch may outlive its client, but the client's close() ends it.
+///
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_watch {
  public:
   using line_type = basic_rpc_client<Env>;
 
+  /// Sends nothing before the first next(). Programs usually call basic_group_client::watch() instead.
   /// @param env    must outlive this.
-  /// @param over   may be shared; one connection carries about 200 watches.
-  /// @param given  addresses to keep, in addition to those that the members report.
-  /// @param group  where `asked.after` is from; 0: not known.
-  basic_watch(Env& env, std::shared_ptr<line_type> over, std::vector<address> given, watch_request asked,
+  /// @param connection   may be shared; one connection carries about 200 watches.
+  /// @param addresses  addresses to keep, in addition to those that the members report.
+  /// @param group  where `request.after` is from; 0: not known.
+  basic_watch(Env& env, std::shared_ptr<line_type> connection, std::vector<address> addresses, watch_request request,
               group_id group = 0)
-      : env_(env), rpc_(std::move(over)), check_(env, std::move(given)), asked_(std::move(asked)), group_(group) {}
+      : env_(env),
+        rpc_(std::move(connection)),
+        check_(env, std::move(addresses)),
+        asked_(std::move(request)),
+        group_(group) {}
 
   /// Waits for the next change or gap, without a time limit. One call at a time.
   /// @throws system_error: invalid_argument if the state machine publishes nothing; unknown_method if no member's

@@ -1,5 +1,4 @@
-// [building material] lineage: the leaders that have written a history, and what two nodes tell each other about them.
-// It outlives the log's retention, so it shows where two histories diverge even when neither log does. Pure.
+// The leaders that have written a history, and what two nodes tell each other about them. Pure.
 #pragma once
 
 #include "lockstep/base/ids.hpp"
@@ -20,15 +19,19 @@ struct claim {
   std::string leader;
   std::string address;
 
+  /// Whether both name the same database, epoch and leader. The address does not count.
   [[nodiscard]] bool is(const claim& other) const {
     return database == other.database && epoch == other.epoch && leader == other.leader;
   }
-  /// The names decide only between two leaders of one epoch that have the same writes.
+  /// Whether this is the later claim to the same database. The names decide only between two leaders of one epoch that
+  /// have the same writes.
   [[nodiscard]] bool outranks(const claim& other) const {
     return database == other.database && std::tie(epoch, leader) > std::tie(other.epoch, other.leader);
   }
 };
 
+/// The leaders that have written a history. It outlives the log's retention, so it shows where two histories diverge
+/// even when neither log does.
 struct lineage {
   claim latest;
   std::vector<position>
@@ -50,20 +53,21 @@ struct lineage {
   }
 
   /// Whether this history has a record of another epoch at that index.
-  [[nodiscard]] bool contradicts(const position& at) const {
+  [[nodiscard]] bool contradicts(const position& place) const {
     const auto in =
-        std::find_if(epochs.rbegin(), epochs.rend(), [&](const position& each) { return each.index <= at.index; });
-    return in != epochs.rend() && in->epoch != at.epoch;
+        std::find_if(epochs.rbegin(), epochs.rend(), [&](const position& each) { return each.index <= place.index; });
+    return in != epochs.rend() && in->epoch != place.epoch;
   }
 
-  /// The writes among the records after `after` up to `last`.
-  [[nodiscard]] std::uint64_t writes_between(index_t after, index_t last) const {
-    std::uint64_t count = last - std::min(after, last);
-    for (const position& each : epochs) count -= each.index > after && each.index <= last ? 1 : 0;
+  /// The writes among the records after `base` up to `last`.
+  [[nodiscard]] std::uint64_t writes_between(index_t base, index_t last) const {
+    std::uint64_t count = last - std::min(base, last);
+    for (const position& each : epochs) count -= each.index > base && each.index <= last ? 1 : 0;
     return count;
   }
 };
 
+/// A node's latest claim, and whether it leads. Nodes of earlier releases exchange this instead of a summary.
 struct standing {
   claim latest;
   bool leads = false;
@@ -76,24 +80,25 @@ struct handed_over {
   bool is_whole = false;  ///< false: another node may have led since
 };
 
+/// Whether a history has a given record; see holds().
 enum class held {
   yes,
   not_yet,  ///< it may still arrive, after the present records or in place of some
   never,    ///< a later leader's records have replaced it
 };
 
-/// Whether a history holds the record `wanted`. Only the whole position identifies a record: a follower that has yet to
+/// Whether a history holds the record `target`. Only the whole position identifies a record: a follower that has yet to
 /// rewind has other records at the same index, and two leaders may have the same epoch.
 ///
 /// If the history lacks the record, the epochs decide, since they never decrease. Records before `base` are compacted
 /// and cannot be compared: they count as held unless their epoch is later than base's.
 ///
-/// @param own  the history's position at wanted.index, if it is known.
-inline held holds(const position& wanted, const position& base, const position& last,
-                  const std::optional<position>& own) noexcept {
-  const bool compacted = wanted.index < base.index;
-  if (wanted.index == 0 || (compacted && wanted.epoch <= base.epoch) || (own && *own == wanted)) return held::yes;
-  return last.epoch > wanted.epoch ? held::never : held::not_yet;
+/// @param local  the history's position at target.index, if it is known.
+inline held holds(const position& target, const position& base, const position& last,
+                  const std::optional<position>& local) noexcept {
+  const bool compacted = target.index < base.index;
+  if (target.index == 0 || (compacted && target.epoch <= base.epoch) || (local && *local == target)) return held::yes;
+  return last.epoch > target.epoch ? held::never : held::not_yet;
 }
 
 /// Nothing was changed, except perhaps after outcome_unknown. The numbers are sent between nodes.
@@ -102,7 +107,9 @@ enum class fault : std::uint32_t { not_leader = 1, unavailable, outcome_unknown,
 /// Why a write, a follower or a promotion was refused.
 class error : public std::runtime_error {
  public:
+  /// `text` becomes what().
   error(fault kind, const std::string& text) : std::runtime_error(text), kind_(kind) {}
+  /// The class of the refusal. Only after outcome_unknown may the call have had an effect.
   [[nodiscard]] fault kind() const noexcept { return kind_; }
 
  private:

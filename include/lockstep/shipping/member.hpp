@@ -1,17 +1,4 @@
-// member: a state_machine (state/state_machine.hpp) on a leader that ships its log to followers.
-//
-// @code
-//   shipping::member_options options("bank", 1, {{1, address("10.0.0.1:5001")}, {2, address("10.0.0.2:5001")}});
-//   const auto member = co_await shipping::member::open(env, options, machine);
-//   group.spawn(serve(env, *member, address("0.0.0.0:5001")));
-//   const raft::group_answer done = co_await member->apply(command, 2s);   // on any member
-//   ...
-//   const std::string loss = co_await member->promote();                   // on the next leader
-// @endcode
-//
-// The member with the lowest id leads first, once a majority has told it that the group is new. Nothing is elected:
-// only promote() changes the leader. A write is acknowledged when it is durable on the leader and on min_followers.
-// docs/shipping.md has the guarantees.
+// Replicates a state machine from a leader to its followers.
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
@@ -24,11 +11,13 @@
 
 namespace lockstep::shipping {
 
+/// The group, this node's place in it, and how many followers must have a write before it is acknowledged.
 struct member_options {
-  // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
+  /// Sets the defaults. The struct is no aggregate, because g++ 12 destroys those twice in expressions with co_await.
   member_options() {}
-  member_options(std::string group, node_id which, std::map<node_id, address> all)
-      : cluster(std::move(group)), id(which), members(std::move(all)) {}
+  /// Sets `cluster`, `id` and `members`, which are all that a member needs.
+  member_options(std::string group, node_id own_id, std::map<node_id, address> addresses)
+      : cluster(std::move(group)), id(own_id), members(std::move(addresses)) {}
 
   std::string cluster;  ///< the same on every member
   node_id id = 0;
@@ -44,7 +33,23 @@ struct member_options {
   std::function<void(const replicated::member_event&)> on_event;
 };
 
-/// The top of this file has the contract. Thread safety: none; use it on the environment's executor only.
+/// Replicates a replicated::state_machine from a leader that ships its log to followers. For typed requests and remote
+/// clients, use shipping::service.
+///
+/// @code
+///   shipping::member_options options("bank", 1, {{1, address("10.0.0.1:5001")}, {2, address("10.0.0.2:5001")}});
+///   const auto member = co_await shipping::member::open(env, options, machine);
+///   group.spawn(serve(env, *member, address("0.0.0.0:5001")));
+///   const raft::group_answer done = co_await member->apply(command, 2s);   // on any member
+///   ...
+///   const std::string loss = co_await member->promote();                   // on the next leader
+/// @endcode
+///
+/// The member with the lowest id leads first, once a majority has told it that the group is new. Nothing is elected:
+/// only promote() changes the leader. A write is acknowledged when it is durable on the leader and on min_followers.
+/// docs/shipping.md has the guarantees.
+///
+/// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_member final : basic_program<Env> {
  public:
@@ -59,11 +64,15 @@ class basic_member final : basic_program<Env> {
                        std::make_unique<replicated::detail::machine_adaptor<Machine>>(machine));
   }
 
-  /// These four are for serve().
+  /// The server's handshake options, with this member's identity. serve() calls it.
   [[nodiscard]] channel_options hello() const;
-  void serve_on(basic_server<Env>& by);
+  /// Registers the connections between members with a server that does not run yet. serve() calls it.
+  void serve_on(basic_server<Env>& port);
+  /// Leads or follows until close(). Call it once.
   /// @throws the error of the disk, raft::apply_failed, raft::state_diverged.
   awaitable<void> run();
+  /// Stops the member and closes its files. A leader first lets its connected followers finish, for as long as they
+  /// make progress. Idempotent.
   awaitable<void> close() { return closing_.run(close_parts()); }
 
   /// Applies `command` on the leader, at most once, and returns its result. A follower forwards it.
@@ -71,10 +80,10 @@ class basic_member final : basic_program<Env> {
   /// @return errors: not_leader, overloaded or no_space_on_device, and nothing was changed; timed_out with
   ///   outcome_unknown; record_too_large.
   awaitable<replicated::group_answer> apply(bytes_view command, duration limit);
-  /// Waits until this member has applied the command at `at`, so that a read here sees it.
+  /// Waits until this member has applied the command at `place`, so that a read here sees it.
   /// @return no error; diverged: the command was lost with its leader; timed_out, closed.
-  awaitable<error_code> applied(position at, duration limit) {
-    return node_.store().wait_applied(at, saturating_add(env_.now(), limit));
+  awaitable<error_code> applied(position place, duration limit) {
+    return node_.store().wait_applied(place, saturating_add(env_.now(), limit));
   }
   /// Makes this member the leader. It fences the members that it reaches, and fetches the best of their logs.
   /// @param forces  goes on if too few answer, or if their writes cannot be fetched.
@@ -85,15 +94,17 @@ class basic_member final : basic_program<Env> {
   /// Give it to election::member::while_leading(): two members that run it take the lead from each other.
   awaitable<void> keep_leading();
 
+  /// Whether this member believes that it leads. A deposed leader notices late.
   [[nodiscard]] bool leads() const { return node_.leads(); }
   /// Why clients should use another member, and the program should not read the machine. Empty: it is ready.
   [[nodiscard]] std::string not_ready() { return machine_.not_ready(node_.not_ready()); }
-  /// Prometheus text; docs/embedding.md has the names.
+  /// The member's metrics in Prometheus' text format; docs/embedding.md has the names.
   [[nodiscard]] std::string metrics_text();
   /// The last record applied.
   [[nodiscard]] position at() const { return machine_.at(); }
   /// The newest record after which all members had this one's state; 0: none is known.
   [[nodiscard]] index_t equal_at() const noexcept { return machine_.equal_at(); }
+  /// The shipping node underneath, for its role, its log and its followers.
   [[nodiscard]] basic_node<Env>& node() noexcept { return node_; }
 
  private:

@@ -1,9 +1,4 @@
-// [building material] node: a leader that ships its log, or a follower that copies it, each with a state that results
-// from that log. shipping/member.hpp assembles one for a state_machine. A program with formats or a protocol of its own
-// implements shipping/program.hpp instead. docs/shipping.md has the guarantees.
-//
-// Nothing is elected. promote() begins a new epoch, and a leader that hears of a later one is fenced: it refuses writes
-// and follows its successor, also after a restart. shipping/succession.hpp decides that.
+// A leader that ships its log, or a follower that copies it.
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
@@ -27,24 +22,35 @@ template <environment Env>
 class service_engine;
 }  // namespace detail
 
+/// A leader that ships its log, or a follower that copies it, each with a state that results from that log.
+/// shipping::basic_member assembles one for a state machine. A program with formats or a protocol of its own implements
+/// basic_program instead. docs/shipping.md has the guarantees.
+///
+/// Nothing is elected. promote() begins a new epoch, and a leader that hears of a later one is fenced: it refuses
+/// writes and follows its successor, also after a restart. shipping/succession.hpp decides that.
+///
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_node : detail::source_checks {
  public:
-  /// @param env, data, around  outlive the node.
-  basic_node(Env& env, node_options options, state& data, basic_program<Env>& around);
+  /// Makes a node whose log is not open yet: call open() next.
+  /// @param env, data, application  outlive the node.
+  basic_node(Env& env, node_options options, state& data, basic_program<Env>& application);
 
   virtual ~basic_node() = default;
 
   /// Where it will look for its leader, by its stored role. Empty: it will lead. Call it before open().
   [[nodiscard]] std::vector<address> expected_leaders() const;
-  /// Applies what the directory holds. A leader also makes its epoch durable. @param mending  where to find copies.
+  /// Applies what the directory holds. A leader also makes its epoch durable.
+  /// @param repair_options  where to find copies of damaged files.
   /// @throws system_error: corrupt, or the file system's error; error: invalid. Then close() is not needed.
-  awaitable<void> open(mend_options<Env> mending);
+  awaitable<void> open(mend_options<Env> repair_options);
   /// Runs until close(). @throws the error of the disk, the state or the program that has stopped the node.
   awaitable<void> run();
-  /// A leader first lets its connected followers finish, for as long as they make progress.
+  /// Stops the node and closes its log. A leader first lets its connected followers finish, for as long as they make
+  /// progress.
   awaitable<void> close() { return closing_.run(close_parts()); }
+  /// The options as given. min_followers() may be higher than the number in them.
   [[nodiscard]] const node_options& options() const noexcept { return options_; }
 
   // --- the leader
@@ -53,9 +59,10 @@ class basic_node : detail::source_checks {
   /// the log. A node that takes no writes admits all, and commit() gives the reason.
   class pass : public lockstep::detail::leader_intake<Env>::pass {
    public:
-    pass(basic_node& at, work_load own, time_point deadline)
-        : lockstep::detail::leader_intake<Env>::pass(at.intake_, own, deadline) {
-      at.update_intake();
+    /// Prepares the admission of a write of this size, which must finish by `deadline`.
+    pass(basic_node& owner, work_load load, time_point deadline)
+        : lockstep::detail::leader_intake<Env>::pass(owner.intake_, load, deadline) {
+      owner.update_intake();
     }
   };
 
@@ -71,10 +78,12 @@ class basic_node : detail::source_checks {
   awaitable<void> commit_many(std::span<const bytes_view> payloads, std::vector<position>& appended);
   /// Waits while a leader asks the other members whether it still leads, as after its start.
   awaitable<void> comparison() { return comparison_within(duration::max()); }
-  /// Call it for a follower that has connected. @param theirs  its latest claim, if it tells that. @throws error.
-  awaitable<void> admit(std::string name, claim theirs);
+  /// Decides whether a follower that has connected may get the log.
+  /// @param follower_claim  its latest claim, if it tells that.
+  /// @throws error if it is refused.
+  awaitable<void> admit(std::string name, claim follower_claim);
   /// Ships the log to an admitted follower until its connection ends.
-  awaitable<void> serve(std::string name, basic_channel<Env>& to);
+  awaitable<void> serve(std::string name, basic_channel<Env>& connection);
 
   // --- changing the leader
 
@@ -88,11 +97,18 @@ class basic_node : detail::source_checks {
     must_found_ = true;
     role_changed_.notify_all();
   }
-  /// Answers the calls of basic_program. Serve it under peers_purpose, or call the next three.
+  /// Answers the calls of basic_program. Serve it under peers_purpose, or call answer(), meet() and yield_to() from a
+  /// protocol of your own.
   [[nodiscard]] rpc_service& service() noexcept { return service_; }
+  /// Answers another node's basic_program::consult() with this node's summary, after it has decided on a promise that
+  /// the request asks for.
   /// @param seen_at  the address of the caller's connection.
-  awaitable<summary> answer(question asked, std::string seen_at);
+  awaitable<summary> answer(question request, std::string seen_at);
+  /// Answers basic_program::meet(), which nodes of earlier releases call. A later claim of the caller deposes this
+  /// node.
   awaitable<standing> meet(standing other);
+  /// Answers basic_program::hand_over(): promises the successor a new epoch, and lets it fetch the log.
+  /// @throws error if this node has not led, the successor is no follower of it, or another promotion is under way.
   awaitable<handed_over> yield_to(claim successor);
 
   // --- for basic_program::greet()
@@ -104,18 +120,23 @@ class basic_node : detail::source_checks {
 
   // --- state
 
-  [[nodiscard]] bool is(phase wanted) const noexcept { return core_.is() == wanted; }
+  /// Whether the node is in that phase of shipping::succession.
+  [[nodiscard]] bool is(phase expected) const noexcept { return core_.is() == expected; }
+  /// Whether this node believes that it leads. That includes the comparison() before it takes writes.
   [[nodiscard]] bool leads() const { return is(phase::leading) || is(phase::comparing); }
   /// It has led, and does not follow yet.
   [[nodiscard]] bool is_fenced() const { return was_leader_ && !leads(); }
   /// Whether followers may connect: it leads, or a successor may fetch its log.
   [[nodiscard]] bool ships() const { return !is_closed_ && (leads() || supplies_); }
+  /// The last claim that the state has applied, which names the leader of its newest epoch.
   [[nodiscard]] const claim& latest() const { return state_.leaders().latest; }
   /// The last claim of another node that this one has heard of.
   [[nodiscard]] const claim& successor() const noexcept { return role_->successor; }
   /// The number that holds for the group, as far as this node knows.
   [[nodiscard]] std::size_t min_followers() const noexcept { return static_cast<std::size_t>(role_->min_followers); }
+  /// Where clients should send writes: this node's address if it leads, otherwise its leader's. It may be empty.
   [[nodiscard]] std::string leader_address() const;
+  /// Explains to an operator why this former leader refuses writes.
   [[nodiscard]] std::string why_fenced() const;
   /// Why the last write failed, for as long as the next one would fail too.
   [[nodiscard]] std::optional<system_error> write_failure();
@@ -123,7 +144,7 @@ class basic_node : detail::source_checks {
   [[nodiscard]] std::string not_ready() {
     return lockstep::detail::why_not_ready(env_, is_stalled(), why_not_in_role());
   }
-  /// The part of that which no role explains: a stalled disk, or an expired certificate.
+  /// The part of not_ready() that no role explains: a stalled disk, or an expired certificate.
   [[nodiscard]] std::string own_trouble() { return lockstep::detail::why_not_ready(env_, is_stalled(), {}); }
   /// When records were last applied, or have moved towards this node or towards the followers that writes wait for.
   /// A program with its own service gives it to rpc_service::progressed_at, so that a successor waits for answer().
@@ -137,14 +158,18 @@ class basic_node : detail::source_checks {
   [[nodiscard]] bool is_full() const { return room_.is_full(); }
   /// False until a node that began empty has what its leader had then.
   [[nodiscard]] bool has_copy() const;
+  /// How often the log or the snapshot was repaired, in open() and since.
   [[nodiscard]] std::uint64_t repairs() {
     return repairs_ + store_.scrubber().repairs() + store_.snapshots().repairs();
   }
 
+  /// The files and the applying of records, for example to wait until a record is applied.
   [[nodiscard]] basic_store<Env>& store() noexcept { return store_; }
+  /// The log, once open() has completed. Write to it only through commit().
   [[nodiscard]] basic_append_log<Env>& log() noexcept { return store_.log(); }
-  /// For reading only.
+  /// A leader's view of its followers, for monitoring.
   [[nodiscard]] const detail::followers<Env>& followers() const noexcept { return followers_; }
+  /// A follower's view of its leader, for monitoring. It exists once open() has completed.
   [[nodiscard]] const detail::following<Env>& following() const noexcept { return *following_; }
 
  private:

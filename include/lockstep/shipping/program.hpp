@@ -1,5 +1,5 @@
-// [building material] What a shipping node needs from the program around it: its options, its state, and how it greets
-// and calls other nodes. shipping/member.hpp has all three for a state_machine.
+// What a shipping node needs from the program around it: its options, its state, and how it greets and calls other
+// nodes. shipping/member.hpp has all three for a state_machine.
 #pragma once
 
 #include "lockstep/catchup/follower_options.hpp"
@@ -22,7 +22,9 @@ enum class start_as : std::uint8_t {
   member,
 };
 
+/// A shipping node's identity, its first role, the other members, and the rule for acknowledgements.
 struct node_options {
+  /// Sets the defaults. The struct is no aggregate, because g++ 12 destroys those twice in expressions with co_await.
   node_options() {}
 
   std::string directory;  ///< the program has made and locked it
@@ -52,11 +54,12 @@ struct node_options {
 /// The result of applying the log.
 class state : public snapshotted_state {
  public:
+  /// The claims among the applied records. A snapshot must keep them.
   [[nodiscard]] virtual const lineage& leaders() const = 0;
   /// Applies the record after at(). An exception stops the node, unless it reports a full disk.
   virtual void apply(const record& next) = 0;
-  /// Encodes the first record of an epoch. Applying it must make `own` the latest of leaders(). @return its kind.
-  virtual record_kind write_claim(const claim& own, byte_buffer& to) = 0;
+  /// Encodes the first record of an epoch. Applying it must make `own_claim` the latest of leaders(). @return its kind.
+  virtual record_kind write_claim(const claim& own_claim, byte_buffer& buffer) = 0;
   /// The log is open, and the records up to `last` are about to be applied again.
   virtual void replays(index_t last) { (void)last; }
 
@@ -78,73 +81,88 @@ inline constexpr rpc_method<rpc_nothing, position> last_method{2};
 inline constexpr rpc_method<claim, handed_over> hand_over_method{3};
 inline constexpr rpc_method<question, summary> ask_method{5};
 
+/// The program around a shipping::basic_node: it gets the node's events, and greets and calls other nodes.
+///
 /// All calls come on the environment's executor. Those of follower_events only inform, and diverged() is not called.
 template <environment Env>
 class basic_program : public follower_events {
  public:
   using about = replicated::member_event::about;
 
+  /// The default calls to other nodes name `cluster` in their handshake. `env` must outlive this.
   basic_program(Env& env, std::string cluster) : env_(env), cluster_(std::move(cluster)) {}
 
+  /// Gets each event that an operator should see, such as a change of leader or a damaged file.
   virtual void report(const replicated::member_event& event) = 0;
   /// Records were applied, or the state was replaced.
   virtual void on_applied() {}
   /// The node now leads, is fenced, follows, or has gained or lost its leader.
   virtual void changed() {}
+  /// This node has led, and has found another leader of its database. By default that is reported as trouble.
   virtual void split_brain(const std::string& text) { report({about::leader, true, "split brain: " + text}); }
 
   // --- These return the pause before the next attempt. An exception stops the node.
 
-  /// No address has served this follower.
-  virtual duration cannot_follow(const std::vector<failure>& tried) = 0;
-  virtual duration cannot_apply(const system_error& why) {
-    report({about::own_trouble, true, std::string("cannot apply records: ") + why.what()});
+  /// No address has served this follower. Returns the pause before the next attempt. An exception stops the node.
+  virtual duration cannot_follow(const std::vector<failure>& failures) = 0;
+  /// The state has reported a full disk. Returns the pause before the next attempt: by default 1 s, after a report.
+  virtual duration cannot_apply(const system_error& reason) {
+    report({about::own_trouble, true, std::string("cannot apply records: ") + reason.what()});
     return std::chrono::seconds(1);
   }
-  virtual duration cannot_snapshot(const system_error& why) {
-    report({about::snapshot, true, std::string("no snapshot was taken, so the log grows: ") + why.what()});
+  /// A snapshot was not written, so the log grows. Returns the pause before the next attempt: by default 10 s, after a
+  /// report.
+  virtual duration cannot_snapshot(const system_error& reason) {
+    report({about::snapshot, true, std::string("no snapshot was taken, so the log grows: ") + reason.what()});
     return std::chrono::seconds(10);
   }
 
   // --- following
 
+  /// The handshake options with which this follower connects to a leader.
   virtual channel_options hello_to_leader() = 0;
   /// Runs after the handshake. @return the leader's lineage. @throws runtime_error: either side refuses the other.
   virtual awaitable<lineage> greet(basic_channel<Env>& leader) = 0;
   /// Saves the records after `shared`, which the leader lacks. The state has them all. @throws to keep them instead.
   virtual awaitable<void> give_up(index_t shared) = 0;
+  /// What this node does with writes that its leader lacks. By default it rewinds only for a later epoch.
   [[nodiscard]] virtual lost_writes rule_for_lost_writes() const { return lost_writes::kept; }
+  /// A snapshot begins to arrive. The node stores it, so by default this does nothing.
   awaitable<void> snapshot_begin(position, std::uint64_t) override { co_return; }
 
   // --- calls to another node. They return nothing if it cannot be reached, is stopping, or does not lead.
 
   /// Calls basic_node::answer(). @return an empty summary if that node lacks the call; the next three then replace it.
-  virtual awaitable<std::optional<summary>> consult(std::string where, question asked) {
-    rpc_client_options options = options_for(where);
+  virtual awaitable<std::optional<summary>> consult(std::string endpoint, question request) {
+    rpc_client_options options = options_for(endpoint);
     options.connect_timeout = options.rpc.silence_limit = patience_;
     basic_rpc_client<Env> other(env_, options);
     other.extend_timeouts(patience_);
-    const rpc_result<summary> got = co_await other.call(ask_method, asked, patience_);
+    const rpc_result<summary> got = co_await other.call(ask_method, request, patience_);
     if (got.ok()) co_return got.value();
     throw_refusal(got);
     const error_code why = other.is_connected() ? got.code() : other.report().error;
     if (why == errc::unknown_method || why == errc::wrong_cluster || why == errc::not_lockstep) co_return summary();
     co_return std::nullopt;
   }
-  virtual awaitable<std::optional<standing>> meet(std::string where, standing own) {
-    return call_peer(std::move(where), meet_method, std::move(own));
+  /// Calls basic_node::meet() on a node that lacks consult(). Returns nothing if that node cannot be reached.
+  virtual awaitable<std::optional<standing>> meet(std::string endpoint, standing own_status) {
+    return call_peer(std::move(endpoint), meet_method, std::move(own_status));
   }
-  virtual awaitable<std::optional<position>> last_of(std::string where) {
-    return call_peer(std::move(where), last_method, rpc_nothing());
+  /// Asks a leader that lacks consult() for its last record. Returns nothing if it cannot be reached or does not lead.
+  virtual awaitable<std::optional<position>> last_of(std::string endpoint) {
+    return call_peer(std::move(endpoint), last_method, rpc_nothing());
   }
-  virtual awaitable<std::optional<handed_over>> hand_over(std::string where, claim to) {
-    return call_peer(std::move(where), hand_over_method, std::move(to));
+  /// Calls basic_node::yield_to() on a leader that lacks consult(). Returns nothing if it cannot be reached or does not
+  /// lead.
+  virtual awaitable<std::optional<handed_over>> hand_over(std::string endpoint, claim successor) {
+    return call_peer(std::move(endpoint), hand_over_method, std::move(successor));
   }
 
  protected:
   /// The connection to a node's service(). @throws error: invalid.
-  basic_rpc_client<Env>& peer_at(const std::string& where) {
-    return peers_.try_emplace(where, env_, options_for(where)).first->second;
+  basic_rpc_client<Env>& peer_at(const std::string& endpoint) {
+    return peers_.try_emplace(endpoint, env_, options_for(endpoint)).first->second;
   }
 
  private:

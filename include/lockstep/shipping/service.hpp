@@ -1,4 +1,4 @@
-// [building material] shipping::service: a typed service under a leader with followers.
+// shipping::service: a typed service under a leader with followers.
 // lockstep/service.hpp has an example, and docs/engines.md the guarantees.
 #pragma once
 
@@ -106,7 +106,10 @@ class service_engine final : public replicated::detail::engine_over<Env, basic_m
 
 }  // namespace detail
 
-/// See replicated::basic_service.
+/// A typed service on a leader that ships its log to followers. Its members are fixed, and only a promotion changes the
+/// leader. docs/engines.md compares the guarantees.
+///
+/// replicated::basic_service has the functions and an example.
 template <class State, class... Requests>
 struct service
     : replicated::basic_service<service<State, Requests...>,

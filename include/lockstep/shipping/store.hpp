@@ -1,11 +1,4 @@
-// [building material] store: the log and the snapshot of a leader or a follower, and the state that is kept equal to
-// them. The state results only from reading the log, so a crash neither loses a record nor applies one twice.
-//
-//   DIR/log/                    see log/append_log.hpp; diverged-*.records are those that a leader lacked
-//   DIR/snapshot                see state/snapshots.hpp
-//   DIR/role                    see detail/role_file.hpp
-//   DIR/set-aside-EPOCH-INDEX/  the state before a rewind that could not keep the log; a node can start on it
-//   DIR/damaged-N/              see catchup/mend.hpp
+// The files of a shipping node, and the applying of its log.
 #pragma once
 
 #include "lockstep/catchup/detail/diverged_records.hpp"
@@ -15,17 +8,29 @@
 
 namespace lockstep::shipping {
 
+/// The log and the snapshot of a leader or a follower, and the state that is kept equal to them. The state results only
+/// from reading the log, so a crash neither loses a record nor applies one twice.
+///
+/// @code{.unparsed}
+///   DIR/log/                    see log/append_log.hpp; diverged-*.records are those that a leader lacked
+///   DIR/snapshot                see state/snapshots.hpp
+///   DIR/role                    see detail/role_file.hpp
+///   DIR/set-aside-EPOCH-INDEX/  the state before a rewind that could not keep the log; a node can start on it
+///   DIR/damaged-N/              see catchup/mend.hpp
+/// @endcode
+///
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_store {
  public:
   using log_type = basic_append_log<Env>;
 
-  basic_store(Env& env, const node_options& options, state& data, basic_program<Env>& around)
+  /// Opens nothing before try_open(). All arguments must outlive the store.
+  basic_store(Env& env, const node_options& options, state& data, basic_program<Env>& application)
       : env_(env),
         options_(options),
         state_(data),
-        program_(around),
+        program_(application),
         snapshots_(env, options.directory, options.snapshots, data, [this](const std::string& text) { warn(text); }),
         changed_(env) {}
 
@@ -36,22 +41,27 @@ class basic_store {
   /// Ends the waits, and closes the log.
   awaitable<void> close();
 
+  /// The log in DIR/log. It exists once try_open() has succeeded.
   [[nodiscard]] log_type& log() noexcept { return *log_; }
+  /// The part that takes and installs snapshots, and compacts the log.
   [[nodiscard]] basic_snapshots<Env>& snapshots() noexcept { return snapshots_; }
+  /// The part that rereads the files to find damage. It exists once try_open() has succeeded.
   [[nodiscard]] basic_scrubber<Env>& scrubber() noexcept { return *scrubber_; }
+  /// What the log found in its files at the last try_open().
   [[nodiscard]] const recovery_report& recovery() const noexcept { return recovery_; }
   /// Whether the disk's content is unknown after a failure. The node must then restart.
   [[nodiscard]] bool has_failed() const { return snapshots_.has_failed() || log_->failure(); }
   /// Why records are not being applied, if anything.
   [[nodiscard]] const std::string& trouble() const noexcept { return trouble_; }
 
-  /// False while the state is rebuilt, and would show its readers the past.
+  /// False while the state is reloaded, and would show its readers the past.
   [[nodiscard]] bool is_readable() { return snapshots_.is_in_step() && state_.at().index >= rebuilt_at(); }
-  /// Waits until the state is readable and has the record `wanted`; see holds().
+  /// Waits until the state is readable and has the record `target`; see holds().
   /// @return no error; diverged if it never will; timed_out, closed, operation_aborted.
-  awaitable<error_code> wait_applied(position wanted, time_point deadline = time_point::max());
+  awaitable<error_code> wait_applied(position target, time_point deadline = time_point::max());
   /// Waits for applied records, for notify(), or for the deadline. Cancellation: throws operation_aborted.
   awaitable<void> wait_for_change(time_point deadline = time_point::max());
+  /// Wakes the callers of wait_for_change() and wait_applied().
   void notify() { changed_.notify_all(); }
 
   /// Applies records for a time slice. @return false: there were none.
@@ -63,20 +73,22 @@ class basic_store {
   [[nodiscard]] time_point progressed_at() const { return snapshots_.is_reloading() ? env_.now() : applied_at_; }
   /// Called after records were applied, or the state was replaced.
   std::function<void(index_t last)> on_applied;
-  void apply_before_sync(bool does) noexcept { applies_ = does ? visibility::staged : visibility::durable; }
+  /// Chooses whether records are applied as soon as they are appended, or only when they are durable here.
+  void apply_before_sync(bool enabled) noexcept { applies_ = enabled ? visibility::staged : visibility::durable; }
   /// Applies no record after `last`, so that readers see no write that too few followers have.
   void hold_after(index_t last) {
     if (std::exchange(held_after_, last) != last) notify();
   }
-  /// Without history::is_filled.
+  /// Describes this log for a comparison with another. The caller sets history::is_filled.
   [[nodiscard]] history summarize();
-  /// Nothing if the log lacks that record, or cannot read it.
+  /// The position of the record at `index`. Nothing if the log lacks that record, or cannot read it.
   [[nodiscard]] std::optional<position> known_position(index_t index);
   /// Completes when the state has all that the log and the snapshot have. Nothing may be appended meanwhile.
   awaitable<void> settle();
 
-  /// These two save what a rewind would drop. Call settle() first. @return the path of the copy.
+  /// Saves the records that a rewind to `shared` would drop. Call settle() first. @return the path of the copy.
   awaitable<std::string> save_records_after(index_t shared);
+  /// Saves the whole state in a directory on which a node can start. Call settle() first. @return its path.
   awaitable<std::string> set_aside();
 
  private:
@@ -294,14 +306,14 @@ awaitable<void> basic_store<Env>::wait_for_change(time_point deadline) {
 }
 
 template <environment Env>
-awaitable<error_code> basic_store<Env>::wait_applied(position wanted, time_point deadline) {
+awaitable<error_code> basic_store<Env>::wait_applied(position target, time_point deadline) {
   while (!is_closed_) {
     if (is_readable()) {
       const position at = state_.at();
-      const bool is_known = wanted.index != 0 && wanted.index >= log_->base().index && wanted.index <= at.index;
-      const held found = holds(wanted, log_->base(), at, is_known ? log_->position_at(wanted.index) : std::nullopt);
-      const bool was_replaced = wanted.index < log_->base().index && state_.leaders().contradicts(wanted);
-      if (found == held::never || (was_replaced && at.epoch > wanted.epoch)) co_return errc::diverged;
+      const bool is_known = target.index != 0 && target.index >= log_->base().index && target.index <= at.index;
+      const held found = holds(target, log_->base(), at, is_known ? log_->position_at(target.index) : std::nullopt);
+      const bool was_replaced = target.index < log_->base().index && state_.leaders().contradicts(target);
+      if (found == held::never || (was_replaced && at.epoch > target.epoch)) co_return errc::diverged;
       if (found == held::yes && !was_replaced) co_return error_code();
     }
     const error_code ended = co_await changed_.wait(deadline);

@@ -1,15 +1,4 @@
-// [building material] succession: decides which shipping node leads. Pure: no clock, no I/O, no suspension.
-//
-//   following --surveyed--> fencing --fenced--> fetching --begun--> leading
-//                              ^                                     |  ^
-//                              +---compared--- comparing <---met-----+  |
-//                              +---compared--- waiting   ---compared----+
-//
-// A promise to another node, or news of a successor, leads from any phase to following.
-//
-// A write is acknowledged by k + 1 of n members, and a successor needs the promises of n - k. So one of those has the
-// write, and acknowledges no further one of that leader. The successor takes the log with the latest write among them.
-// With k = 0, or by force, two leaders can both acknowledge writes; met() and compared() decide between those.
+// Decides which shipping node leads, as a pure state machine.
 // tests/scenarios/succession_search tries all orders of these steps for three nodes.
 #pragma once
 
@@ -20,6 +9,7 @@
 
 namespace lockstep::shipping {
 
+/// Why a node may not lead. `about` and `needed` are the fields of its step.
 enum class obstacle : std::uint8_t {
   none,
   no_copy,          ///< no member that answers has the database
@@ -31,7 +21,9 @@ enum class obstacle : std::uint8_t {
   not_fenced,       ///< `about` leads or has the best log, and gave no promise
 };
 
+/// What the node must do after an input of its succession.
 struct step {
+  /// The actions.
   enum class to : std::uint8_t {
     stay,     ///< nothing changes
     lead,     ///< go on in the present epoch
@@ -48,60 +40,91 @@ struct step {
   std::size_t counted = 0, needed = 0;
 };
 
-/// In each input, `own` is this node's present summary, and `others` are the answers of other members of its database.
+/// Decides which shipping node leads. It is a pure state machine without I/O, clock or suspension.
+///
+/// @code{.unparsed}
+///   following --surveyed--> fencing --fenced--> fetching --begun--> leading
+///                              ^                                     |  ^
+///                              +---compared--- comparing <---met-----+  |
+///                              +---compared--- waiting   ---compared----+
+/// @endcode
+///
+/// A promise to another node, or news of a successor, leads from any phase to following.
+///
+/// A write is acknowledged by k + 1 of n members, and a successor needs the promises of n - k. So one of those has the
+/// write, and acknowledges no further one of that leader. The successor takes the log with the latest write among them.
+/// With k = 0, or by force, two leaders can both acknowledge writes; met() and compared() decide between those.
+///
+/// In each input, `self` is this node's present summary, and `others` are the answers of other members of its database.
 class succession {
  public:
   using answers = std::span<const summary>;
 
+  /// How epochs are numbered, and how the members are counted.
   struct options {
     epoch_t promotion_step = 1;      ///< see node_options
     bool has_fixed_members = false;  ///< otherwise any node may follow, and a member may not know them all
     std::size_t least_members = 0;
   };
 
+  /// Starts from the stored role: a former leader compares, and any other node follows.
   /// @param has_led  it has led last, and has not stepped down.
-  succession(options given, claim promised, bool has_led)
-      : options_(given), phase_(has_led ? phase::comparing : phase::following), promised_(std::move(promised)) {}
+  succession(options settings, claim promised, bool has_led)
+      : options_(settings), phase_(has_led ? phase::comparing : phase::following), promised_(std::move(promised)) {}
 
+  /// The phase after the last input.
   [[nodiscard]] phase is() const noexcept { return phase_; }
+  /// The last claim that this node has promised. It follows no leader of an earlier epoch.
   [[nodiscard]] const claim& promised() const noexcept { return promised_; }
+  /// The claim for which this node collects promises as a candidate.
   [[nodiscard]] const claim& bid() const noexcept { return bid_; }
+  /// Whether a promotion has made this node the leader, and whether another member took part.
   [[nodiscard]] mandate authority() const noexcept { return mandate_; }
   /// The other leader, if news of one has deposed this node.
   [[nodiscard]] const claim& gave_way_to() const noexcept { return gave_way_to_; }
+  /// The epoch that a promotion begins: the first multiple of options::promotion_step above `last`.
   [[nodiscard]] epoch_t epoch_after(epoch_t last) const { return options_.promotion_step * (reign(last) + 1); }
 
   // --- any member
 
-  [[nodiscard]] static bool may_promise(const summary& own, const claim& wanted);
+  /// Whether `candidate` is for this node's database, and either has a later epoch than any that it knows or repeats
+  /// its open promise.
+  [[nodiscard]] static bool may_promise(const summary& self, const claim& candidate);
   /// The promise is durable. Stop acknowledging, and only then answer with a new summary. @return false: it is refused.
-  bool promise(const summary& own, const claim& wanted);
-  [[nodiscard]] static bool may_follow(const summary& own, const claim& leader);
+  bool promise(const summary& self, const claim& candidate);
+  /// Whether neither its promise nor its latest claim rules that leader out. With lost_writes::judged or
+  /// lost_writes::unwanted, only the promise counts.
+  [[nodiscard]] static bool may_follow(const summary& self, const claim& leader);
   /// Whether it may give up its records after `shared` for a log whose latest claim is `source`.
-  [[nodiscard]] static bool may_rewind(const summary& own, const claim& source, index_t shared);
+  [[nodiscard]] static bool may_rewind(const summary& self, const claim& source, index_t shared);
 
   // --- a node that leads, or has led
 
   /// Whether two leaders of one epoch have both taken writes.
-  [[nodiscard]] bool conflict(const summary& own, const summary& one, const summary& other) const;
+  [[nodiscard]] bool conflict(const summary& self, const summary& first, const summary& other) const;
+  /// Reports the summary of one other member to a node that leads or has led.
   /// @return stay, follow, compare, or refuse: it waits.
-  step met(const summary& own, const summary& other);
+  step met(const summary& self, const summary& other);
+  /// Reports the answers to the survey that step::to::compare has asked for.
   /// @return lead, follow, fence, or refuse: it waits.
-  step compared(const summary& own, answers others);
+  step compared(const summary& self, answers others);
 
   // --- a successor
 
   /// Whether promises of these members would cover each acknowledged write.
-  [[nodiscard]] bool suffice(const summary& own, answers others) const;
-  /// Changes nothing. @return fence, or refuse.
-  [[nodiscard]] step prospects(const summary& own, answers others, bool forces) const;
-  /// An operator promotes this node. @return the same.
-  step surveyed(const summary& own, answers others, bool forces);
+  [[nodiscard]] bool suffice(const summary& self, answers others) const;
+  /// Predicts the result of surveyed(), and changes nothing. @return fence, or refuse.
+  [[nodiscard]] step prospects(const summary& self, answers others, bool forces) const;
+  /// An operator promotes this node. @return fence, or refuse.
+  step surveyed(const summary& self, answers others, bool forces);
   /// Whether to ask the other members too, after `first` has given these answers: none or one.
-  [[nodiscard]] bool may_go_on(const summary& own, const summary& first, answers given) const;
+  [[nodiscard]] bool may_go_on(const summary& self, const summary& first, answers replies) const;
+  /// Reports the members' answers to the request for promises.
   /// @return fetch, begin, or refuse.
-  step fenced(const summary& own, answers others);
+  step fenced(const summary& self, answers others);
+  /// Reports that bid() is durable in the log. The node then leads, unless it has given way meanwhile.
   void begun();
+  /// Gives up a promotion that is under way. A former leader then waits, and any other node follows.
   void abandon();
   /// After begin: the leader whose writes may be missing, if any.
   [[nodiscard]] const std::optional<claim>& unheard() const noexcept { return unheard_; }

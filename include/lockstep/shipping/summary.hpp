@@ -1,5 +1,5 @@
-// [building material] summary: what a shipping node tells another about its log and its role, and how two logs
-// compare. Pure. docs/formats.md has the encoding.
+// summary: what a shipping node tells another about its log and its role, and how two logs compare. Pure.
+// docs/formats.md has the encoding.
 #pragma once
 
 #include "lockstep/shipping/lineage.hpp"
@@ -29,25 +29,28 @@ enum class lost_writes : std::uint8_t {
   unwanted,  ///< it rewinds, and no leader fetches them
 };
 
+/// As much of a node's log as another node needs to compare it with its own.
 struct history {
   lineage leaders;
   position last;
   position last_write;     ///< the last record that is no claim; its chain is 0 if it is compacted
   bool is_filled = false;  ///< false: it is empty, or has been and still lacks records, so it counts for no promotion
 
-  /// By the epochs alone; see summary::has_forked.
+  /// Whether this log has all writes of `other`, judging by the epochs alone; see summary::has_forked.
   [[nodiscard]] bool has_writes_of(const history& other) const {
     const position& wanted = other.last_write;
     if (wanted.index == 0) return last.index != 0 || other.last.index == 0;
     return wanted.index <= last.index && wanted.epoch <= last.epoch && !leaders.contradicts(wanted) &&
            wanted.index <= leaders.last_shared(other.leaders).value_or(wanted.index);
   }
-  /// Claims do not count: a leader that took no write has no better log for it.
+  /// A key that is greater for the log with the later write. Claims do not count: a leader that took no write has no
+  /// better log for it.
   [[nodiscard]] auto rank() const {
     return std::tuple(last_write.epoch, last_write.index, last_write.chain, last.index != 0);
   }
 };
 
+/// What a node reports about its own time as the leader.
 struct leadership {
   mandate by = mandate::none;
   bool owns_latest = false;  ///< the latest claim in its log is its own
@@ -57,6 +60,7 @@ struct leadership {
   index_t replicated = 0;  ///< the last record that any connected follower has
 };
 
+/// What a shipping node tells another about its log and its role.
 struct summary {
   std::uint64_t instance = 0;  ///< drawn at each start. 0: a node of an earlier version, of which little is known
   std::string name;
@@ -74,18 +78,25 @@ struct summary {
   std::uint64_t min_followers = 0;
   std::map<std::string, std::string> others;  ///< the members that it knows, and their addresses
 
+  /// The last claim in the node's log.
   [[nodiscard]] const claim& latest() const noexcept { return log.leaders.latest; }
+  /// The node's promise if that has a later epoch than latest(), otherwise latest().
   [[nodiscard]] const claim& highest() const noexcept { return promised.epoch > latest().epoch ? promised : latest(); }
+  /// Whether both have the same database, or one of them has none yet.
   [[nodiscard]] bool may_share_database(const summary& other) const noexcept {
     return latest().database == other.latest().database || latest().database == 0 || other.latest().database == 0;
   }
+  /// Whether the node runs an earlier release, which sends no summary of its own.
   [[nodiscard]] bool is_legacy() const noexcept { return instance == 0; }
+  /// Whether the node leads and has finished comparing itself with the others.
   [[nodiscard]] bool leads() const noexcept { return is == phase::leading; }
+  /// Whether the node has led last, and has not yet found out whether it may go on.
   [[nodiscard]] bool is_returning() const noexcept { return is == phase::comparing || is == phase::waiting; }
+  /// Whether the node's promotion is under way.
   [[nodiscard]] bool is_candidate() const noexcept { return is == phase::fencing || is == phase::fetching; }
 };
 
-/// The answer is the other node's summary.
+/// The request of basic_program::consult(). The answer is the other node's summary.
 struct question {
   summary from;
   claim wanted;  ///< asks for a promise, unless its epoch is 0

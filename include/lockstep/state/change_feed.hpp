@@ -1,21 +1,4 @@
-// [building material] change_feed: keeps a state machine's newest changes for its watches. Pure.
-//
-// The state machine publishes to its feed in apply():
-//
-//   struct prices {
-//     void apply(const raft::entry& next, byte_buffer& result) {
-//       ...
-//       feed.publish("gold", "1741.20");                 // a topic, and a body in the machine's own format
-//     }
-//     raft::change_feed& changes() noexcept { return feed; }   // the node and the member call this
-//     raft::change_feed feed;
-//   };
-//
-// raft/member.hpp serves the feed to `client.watch()`. A change belongs to the log record that is being applied; the
-// changes of one record are kept, delivered and dropped together.
-//
-// The feed is not part of the state. It keeps a bounded number of bytes, and installing a snapshot empties it. A reader
-// that asks for dropped changes gets a gap.
+// The changes that a state machine publishes for its watches. Pure.
 #pragma once
 
 #include "lockstep/base/detail/block_cache.hpp"
@@ -47,12 +30,34 @@ struct published_change {
 struct change_batch {
   index_t index = 0;
   std::vector<published_change> changes;
+  /// Whether changes up to `index` may be missing, so that the reader must read the state again.
   [[nodiscard]] bool is_gap() const noexcept { return changes.empty(); }
 };
 
 class change_reader;
 
-/// See the top of this file. Thread safety: none.
+/// Keeps a state machine's newest changes for its watches.
+///
+/// The state machine publishes to its feed in apply():
+///
+/// @code
+///   struct prices {
+///     void apply(const raft::entry& next, byte_buffer& result) {
+///       ...
+///       feed.publish("gold", "1741.20");                 // a topic, and a body in the machine's own format
+///     }
+///     raft::change_feed& changes() noexcept { return feed; }   // the node and the member call this
+///     raft::change_feed feed;
+///   };
+/// @endcode
+///
+/// raft/member.hpp serves the feed to `client.watch()`. A change belongs to the log record that is being applied; the
+/// changes of one record are kept, delivered and dropped together.
+///
+/// The feed is not part of the state. It keeps a bounded number of bytes, and installing a snapshot empties it. A
+/// reader that asks for dropped changes gets a gap.
+///
+/// Thread safety: none.
 class change_feed {
  public:
   static constexpr std::size_t default_kept_bytes = std::size_t{4} << 20;
@@ -119,11 +124,12 @@ class change_feed {
 /// Reads a feed from a given index at its own pace. A slow reader costs the feed nothing.
 class change_reader {
  public:
-  /// @param of     must outlive the last call of read().
+  /// Registers a reader with the feed until its destruction.
+  /// @param feed     must outlive the last call of read().
   /// @param topic  empty: all topics.
-  /// @param after  reading begins after this record.
+  /// @param last_seen  reading begins after this record.
   /// @param on_readable  called when a change arrives after read() has returned null. It must not use the feed.
-  change_reader(change_feed& of, std::string topic, index_t after, std::function<void()> on_readable);
+  change_reader(change_feed& feed, std::string topic, index_t last_seen, std::function<void()> on_readable);
   change_reader(const change_reader&) = delete;
   change_reader& operator=(const change_reader&) = delete;
   ~change_reader();
@@ -133,6 +139,7 @@ class change_reader {
   /// @return null when everything was read.
   std::shared_ptr<const change_batch> read();
 
+  /// Whether the change has this reader's topic. A reader without a topic wants all.
   [[nodiscard]] bool wants(const published_change& change) const {
     return place_->first.empty() || change.topic == place_->first;
   }

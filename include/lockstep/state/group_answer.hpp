@@ -1,4 +1,4 @@
-// [building material] group_answer: the outcome of a request to a group.
+// group_answer: the outcome of a request to a group.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -14,9 +14,11 @@ enum class call_effect : std::uint8_t { not_applied, applied, unknown };
 /// A failed request to a group. Its text also says what effect() does.
 class call_error : public lockstep::detail::worded_error {
  public:
+  /// Adds the words for `effect` to `text`, unless it has them already.
   call_error(error_code code, const std::string& text, call_effect effect)
       : worded_error(code, with_effect(text, effect)), effect_(effect) {}
 
+  /// Whether the request was applied despite the error. Repeating it is safe after call_effect::not_applied.
   [[nodiscard]] call_effect effect() const noexcept { return effect_; }
 
  private:
@@ -32,6 +34,7 @@ class call_error : public lockstep::detail::worded_error {
 
 /// The outcome of a request to a group.
 ///
+/// @code{.unparsed}
 ///   error             outcome_unknown   meaning
 ///   none              -                 done; `at` and `result` are set
 ///   not_leader        false             nothing was changed: no leader was reached in time
@@ -41,6 +44,7 @@ class call_error : public lockstep::detail::worded_error {
 ///   overloaded        false             the request could not have finished in time, or too many sessions are open
 ///   invalid_argument  false             the request is invalid; the text gives the reason
 ///   others            false             the leader rejected it, or its disk failed: nothing was changed
+/// @endcode
 struct group_answer {
   error_code error;
   bool outcome_unknown = false;
@@ -56,8 +60,10 @@ struct group_answer {
   bool is_busy = false;
   bool is_queue_full = false;  ///< with is_busy: rpc has refused it, whatever its limit, so a retry may succeed
 
+  /// Whether the request has succeeded, so that `at` and `result` are set.
   [[nodiscard]] bool ok() const noexcept { return !error; }
-  /// With answer_lost, outcome_unknown is set only so that a caller which tests that flag does not repeat the command.
+  /// Whether the request was applied, which decides whether it is safe to repeat. With answer_lost, outcome_unknown is
+  /// set only so that a caller which tests that flag does not repeat the command.
   [[nodiscard]] call_effect effect() const noexcept {
     if (ok() || error == errc::answer_lost) return call_effect::applied;
     return outcome_unknown ? call_effect::unknown : call_effect::not_applied;
@@ -67,7 +73,9 @@ struct group_answer {
     if (ok()) return "ok";
     return (text.empty() ? error.message() : text) + (effect() == call_effect::unknown ? "; outcome unknown" : "");
   }
+  /// The exception that throw_if_failed() throws, with `error`, message() and effect().
   [[nodiscard]] call_error as_exception() const { return {error, message(), effect()}; }
+  /// Turns a failure into an exception.
   /// @throws call_error unless ok().
   void throw_if_failed() const {
     if (!ok()) throw as_exception();

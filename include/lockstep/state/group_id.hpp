@@ -1,4 +1,4 @@
-// [building material] group_id: distinguishes Raft groups that were founded separately.
+// group_id: distinguishes Raft groups that were founded separately.
 //
 // Two such groups may share their cluster name, node ids, addresses and even first records, but their histories must
 // never mix. So the first leader draws a random id and writes it into the record that begins its term. Every later
@@ -41,12 +41,14 @@ inline std::string name_of(group_id group) {
 
 using group_payload = std::array<std::byte, sizeof(std::uint64_t)>;
 
+/// The payload of an epoch_record that names this group.
 inline group_payload encode_group(group_id group) noexcept {
   group_payload to;
   store_le(to.data(), std::uint64_t{group});
   return to;
 }
 
+/// Reads what encode_group() has written.
 /// @return 0 when the payload of an epoch_record names no group.
 inline group_id decode_group(bytes_view payload) noexcept {
   if (payload.size() != sizeof(group_payload)) return 0;
@@ -54,6 +56,7 @@ inline group_id decode_group(bytes_view payload) noexcept {
   return group <= ~group_id{0} ? static_cast<group_id>(group) : 0;
 }
 
+/// The keys of a map from node ids to addresses.
 template <class Addresses>
 id_set ids_of(const Addresses& members) {
   id_set ids;

@@ -1,4 +1,4 @@
-// [building material] What a member reports about itself and its state machine, however that is replicated.
+// What a member reports about itself and its state machine, however that is replicated.
 #pragma once
 
 #include "lockstep/base/detail/replicated.hpp"
@@ -28,7 +28,8 @@ struct check_options {
 /// node has stopped before that record, and tries it again at each start. A system_error of the machine keeps its
 /// code instead.
 struct apply_failed : std::runtime_error {
-  apply_failed(index_t at, const std::string& why) : runtime_error(why), index(at) {}
+  /// Sets `index` to the record that could not be applied, and what() to `reason`.
+  apply_failed(index_t record_index, const std::string& reason) : runtime_error(reason), index(record_index) {}
   index_t index;
 };
 

@@ -1,4 +1,4 @@
-// [building material] Writes and reads a large file in pieces, so that other coroutines run in between.
+// Writes and reads a large file in pieces, so that other coroutines run in between.
 #pragma once
 
 #include "lockstep/base/checksum.hpp"
@@ -21,10 +21,12 @@ class snapshot_reader final : public replicated::snapshot_source {
   /// Gets the bytes that were read since its last call.
   using pause = std::function<awaitable<void>(bytes_view)>;
 
-  /// @param between  replaces the plain suspension.
-  explicit snapshot_reader(bytes_view bytes, pause between = {})
-      : rest_(bytes), paused_at_(bytes.data()), between_(std::move(between)) {}
+  /// Reads `bytes`, which must outlive this.
+  /// @param on_pause  replaces the plain suspension.
+  explicit snapshot_reader(bytes_view bytes, pause on_pause = {})
+      : rest_(bytes), paused_at_(bytes.data()), between_(std::move(on_pause)) {}
 
+  /// The bytes that have not been read yet.
   [[nodiscard]] bytes_view rest() const noexcept { return rest_; }
 
   /// Returns the next bytes without copying them: at most `count`, and none only at the end.
@@ -39,9 +41,9 @@ class snapshot_reader final : public replicated::snapshot_source {
     rest_ = rest_.subspan(taken.size());
     co_return taken;
   }
-  awaitable<std::size_t> read(mutable_bytes into) override {
-    const bytes_view taken = co_await take(into.size());
-    std::copy(taken.begin(), taken.end(), into.begin());
+  awaitable<std::size_t> read(mutable_bytes buffer) override {
+    const bytes_view taken = co_await take(buffer.size());
+    std::copy(taken.begin(), taken.end(), buffer.begin());
     co_return taken.size();
   }
 
@@ -54,7 +56,9 @@ class snapshot_reader final : public replicated::snapshot_source {
 /// A sink with a buffer. To write without suspending, append to pending(), and call flush() once it is_full().
 class snapshot_writer : public replicated::snapshot_sink {
  public:
+  /// The bytes that the next flush() writes.
   [[nodiscard]] byte_buffer& pending() noexcept { return pending_; }
+  /// Whether pending() has reached the size of a piece. It can still grow.
   [[nodiscard]] bool is_full() const noexcept { return pending_.size() >= piece_bytes_; }
   /// Makes the pending bytes durable. @throws system_error.
   virtual awaitable<void> flush() = 0;
@@ -86,6 +90,7 @@ class basic_new_file final : public snapshot_writer {
  public:
   static constexpr std::size_t usual_piece_bytes = 1 << 20;
 
+  /// Opens the file under its temporary name.
   /// @throws system_error.
   basic_new_file(Env& env, std::string temporary, std::size_t piece_bytes = usual_piece_bytes,
                  open_mode mode = open_mode::truncate)
@@ -127,16 +132,19 @@ class basic_new_file final : public snapshot_writer {
     hash_.add(pending().view());
     field_writer(pending()).number(hash_.result());
   }
+  /// The number of bytes in the file, without those that are pending.
   [[nodiscard]] std::uint64_t size() const noexcept { return size_; }
-  /// The XXH3-64 of those bytes, before append_check().
+  /// The XXH3-64 of the bytes in the file, before append_check().
   [[nodiscard]] std::uint64_t hash() const noexcept { return hash_.result(); }
 
-  /// Call it after flush(). The name is durable once its directory is synced. @throws system_error.
-  void rename(const std::string& to) {
+  /// Gives the file its final name. Call it after flush(). The name is durable once its directory is synced.
+  /// @throws system_error.
+  void rename(const std::string& path) {
     error_code ec;
-    env_.rename(path_, to, ec);
+    env_.rename(path_, path, ec);
     check(ec);
   }
+  /// Closes the file and deletes its temporary name. Errors are ignored.
   void remove() {
     error_code ignored;
     file_ = typename Env::file();

@@ -1,10 +1,4 @@
-// [building material] snapshots: keeps a state, its snapshot and a log in step, for a leader with followers and for the
-// sequencer. It takes snapshots, compacts the log, installs another node's snapshot, and rewinds.
-//
-//   DIR/snapshot = | magic u64 | epoch, index, chain u64 | what the state writes | XXH3-64 of all before |
-//
-// The log always continues the snapshot, except after a crash between an installation and the log's reset: open()
-// finishes that. A damaged snapshot is replaced by a new one. At a start that needs a log that begins with record 1.
+// Snapshots and compaction for a leader with followers and for the sequencer.
 #pragma once
 
 #include "lockstep/async/first_failure.hpp"
@@ -18,7 +12,9 @@
 
 namespace lockstep {
 
+/// When a snapshot is taken, and how much of the log stays after it.
 struct compaction_options {
+  /// Sets the defaults. The struct is no aggregate, because g++ 12 destroys those twice in expressions with co_await.
   compaction_options() {}
 
   /// A snapshot is taken once the log exceeds keep_log_bytes, and has grown by this and by the last snapshot's size.
@@ -42,9 +38,9 @@ class snapshotted_state {
   /// The last record applied.
   [[nodiscard]] virtual position at() const = 0;
   /// Writes the state as it is when this starts; see state/state_machine.hpp.
-  virtual awaitable<void> snapshot(snapshot_writer& to) = 0;
-  /// Replaces the state by that after the record `upto`. @throws system_error: corrupt or truncated.
-  virtual awaitable<void> restore(snapshot_reader& from, position upto) = 0;
+  virtual awaitable<void> snapshot(snapshot_writer& writer) = 0;
+  /// Replaces the state by that after the record `last`. @throws system_error: corrupt or truncated.
+  virtual awaitable<void> restore(snapshot_reader& reader, position last) = 0;
   /// Returns to the state before the first record.
   virtual awaitable<void> clear() = 0;
 
@@ -57,13 +53,23 @@ class snapshotted_state {
   ~snapshotted_state() = default;
 };
 
+/// Keeps a state, its snapshot and a log in step, for a leader with followers and for the sequencer. It takes
+/// snapshots, compacts the log, installs another node's snapshot, and rewinds.
+///
+/// @code{.unparsed}
+///   DIR/snapshot = | magic u64 | epoch, index, chain u64 | what the state writes | XXH3-64 of all before |
+/// @endcode
+///
+/// The log always continues the snapshot, except after a crash between an installation and the log's reset: open()
+/// finishes that. A damaged snapshot is replaced by a new one. At a start that needs a log that begins with record 1.
+///
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_snapshots final : public snapshot_provider {
  public:
   using warning = std::function<void(const std::string&)>;
 
-  /// `env` and `state` outlive this. The caller has locked the directory.
+  /// Reads no file before open(). `env` and `state` outlive this. The caller has locked the directory.
   basic_snapshots(Env& env, const std::string& directory, compaction_options options, snapshotted_state& state,
                   warning on_damage)
       : env_(env),
@@ -75,7 +81,7 @@ class basic_snapshots final : public snapshot_provider {
         due_(env),
         lock_(env.get_executor()) {}
 
-  /// Finds the snapshot; reload() restores it.
+  /// Finds the snapshot; reload() loads it.
   /// @param replaces_conflicts  a snapshot may have been installed in place of records that differ from it.
   /// @throws system_error: corrupt, if the two do not hold the whole history.
   awaitable<void> open(basic_append_log<Env>& log, bool replaces_conflicts);
@@ -89,18 +95,22 @@ class basic_snapshots final : public snapshot_provider {
 
   /// Whether the state is whole, and the log continues it.
   [[nodiscard]] bool is_in_step();
+  /// Whether the state needs reload(): it is out of step with the log, or older than the snapshot.
   [[nodiscard]] bool must_reload() { return !is_in_step() || state_.at().index < at_.index; }
   /// Replaces the state by the snapshot's. @throws system_error: corrupt.
   awaitable<void> reload();
+  /// Whether reload() has begun and not succeeded, so that the state must not be read.
   [[nodiscard]] bool is_reloading() const noexcept { return !is_whole_; }
+  /// Counts the size of applied records, and wakes run() when a snapshot may be due.
   void note_applied(std::size_t bytes);
 
-  /// Whether the state can be rebuilt without the records after `keep`.
-  [[nodiscard]] bool can_rewind_to(index_t keep) const {
-    return log_->base().index == 0 || (keep >= at_.index && keep >= log_->base().index);
+  /// Whether the state can be reloaded without the records after `last_kept`.
+  [[nodiscard]] bool can_rewind_to(index_t last_kept) const {
+    return log_->base().index == 0 || (last_kept >= at_.index && last_kept >= log_->base().index);
   }
-  /// Removes the records after `keep`, and a snapshot with any of them. Unless can_rewind_to(), it removes all records.
-  awaitable<void> rewind(index_t keep) { return uncancellable(drop_after(keep)); }
+  /// Removes the records after `last_kept`, and a snapshot with any of them. Unless can_rewind_to(), it removes all
+  /// records.
+  awaitable<void> rewind(index_t last_kept) { return uncancellable(drop_after(last_kept)); }
   /// While the result exists, no snapshot is taken and no record is dropped, so can_rewind_to() keeps its answer.
   awaitable<gate::holder> freeze() {
     gate::holder frozen(freezes_);
@@ -110,22 +120,32 @@ class basic_snapshots final : public snapshot_provider {
   /// Writes a snapshot into another directory, which exists. The state must be in step.
   awaitable<void> copy_state_to(std::string directory);
 
-  /// These receive another node's snapshot, as follower_events. The log is reset after install(), or by settle().
+  /// Begins to receive another node's snapshot of `size` bytes. The log is reset after install(), or by settle().
   void begin_install(std::uint64_t size) { arriving_.begin(size); }
+  /// Appends the next bytes of the arriving snapshot to its temporary file.
   awaitable<void> receive(bytes_view bytes) { return arriving_.file().write(bytes); }
+  /// Notes how much of the snapshot is on disk, so that the transfer can resume after a restart.
   void store_progress() { arriving_.store_progress(); }
-  /// The size of that snapshot, and how much of it has arrived.
+  /// The whole size of the arriving snapshot.
   [[nodiscard]] std::uint64_t arriving_bytes() const noexcept { return arriving_.size(); }
+  /// How much of the arriving snapshot has been received.
   [[nodiscard]] std::uint64_t arrived_bytes() noexcept { return arriving_.arrived(); }
-  awaitable<void> install(position upto) { return install_if_accepted(upto, nullptr); }
-  /// @param accept  gets the verified bytes that the other state has written, and throws to refuse them.
-  awaitable<void> install_if_accepted(position upto, std::function<void(bytes_view)> accept);
+  /// Verifies the received snapshot, and makes it this node's own. The state changes only with reload().
+  /// @throws system_error: corrupt if it is damaged or does not end at `last`.
+  awaitable<void> install(position last) { return install_if_accepted(last, nullptr); }
+  /// Like install(), with a check of the content.
+  /// @param check  gets the verified bytes that the other state has written, and throws to refuse them.
+  awaitable<void> install_if_accepted(position last, std::function<void(bytes_view)> check);
+  /// How far the transfer has come, for follower_events::partial_snapshot().
   [[nodiscard]] catchup::progress_message& partial() noexcept { return arriving_.partial(); }
+  /// Removes the arriving snapshot, so that the next transfer starts from its beginning.
   void abandon_install() { arriving_.abandon(); }
-  /// Call these two after a follower's connection has ended. The first keeps what the next connection can continue.
+  /// Keeps the arriving snapshot only if the next connection can continue it. Call it after a follower's connection has
+  /// ended.
   void suspend_install() {
     if (partial().name == 0) abandon_install();
   }
+  /// Resets the log to the snapshot unless it continues that. Call it after a follower's connection has ended.
   awaitable<void> settle();
 
   std::optional<snapshot_image> latest() override;
@@ -148,21 +168,25 @@ class basic_snapshots final : public snapshot_provider {
   /// @return false if the snapshot is busy or unusable; try again later.
   awaitable<bool> drop_covered();
 
+  /// The thresholds that were given to the constructor.
   [[nodiscard]] const compaction_options& options() const noexcept { return options_; }
+  /// The log that was given to open().
   [[nodiscard]] basic_append_log<Env>& log() noexcept { return *log_; }
+  /// The size of the snapshot's file, or 0 if there is none.
   [[nodiscard]] std::uint64_t size_bytes() const noexcept { return bytes_; }
-  /// Index 0: there is no snapshot.
+  /// The last record that the snapshot covers. Index 0: there is no snapshot.
   [[nodiscard]] const position& at() const noexcept { return at_; }
   /// Why the last snapshot was not written. The log grows meanwhile.
   [[nodiscard]] const std::optional<system_error>& failure() const noexcept { return failure_; }
   /// Whether the directory's content is unknown after an error. The node must then stop.
   [[nodiscard]] bool has_failed() const noexcept { return has_failed_; }
+  /// How often a damaged snapshot was replaced.
   [[nodiscard]] std::uint64_t repairs() const noexcept { return repairs_; }
   /// Held by each coroutine that uses the state or changes the files.
   [[nodiscard]] gate& lock() noexcept { return lock_; }
   /// Held while a snapshot reads the state itself instead of a view. No record may be applied then.
   [[nodiscard]] gate& holds() noexcept { return holds_; }
-  /// Cancellation: throws operation_aborted.
+  /// Waits until holds() is empty, so that records may be applied again. Cancellation: throws operation_aborted.
   awaitable<void> wait_while_held() {
     const error_code cancelled = co_await holds_.wait_until_empty();
     if (cancelled) throw system_error(cancelled);

@@ -1,19 +1,4 @@
-// state_machine: the state that a Raft group replicates. Each node applies every committed command in log order, so all
-// machines reach the same state.
-//
-//   struct counter {
-//     std::uint64_t sum = 0;
-//     void apply(const raft::entry& next, byte_buffer& result);            // changes sum, appends the answer
-//     awaitable<void> snapshot(raft::snapshot_sink& to);                   // writes what restore() reads
-//     awaitable<void> restore(raft::snapshot_source& from);
-//   };
-//   static_assert(raft::state_machine<counter>);
-//
-// The node keeps applying commands while a snapshot is written. A snapshot must hold the state at the moment when
-// snapshot() starts, and nothing is applied until it first suspends. So snapshot() begins by taking a cheap view of the
-// state (copy-on-write, a shared immutable root, or a copy of a small state), and releases that view however it ends.
-// A write suspends for as long as the disk or the network needs. Write a big state in pieces, so that it is never in
-// memory twice.
+// What a state must provide to be replicated, and the types that its functions take.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"
@@ -38,9 +23,9 @@ namespace lockstep::replicated {
 struct entry {
   position at;
   /// Log time in nanoseconds since 1970, meant for leases and expiry. The group's first leader takes it from its
-  /// calendar. After that, each leader advances it from the last record with its monotonic clock. Setting a calendar
-  /// therefore has no effect; put a time of day that users see into the command. Log time stops while the whole group
-  /// is down or the leader's machine is suspended, so a lease may last longer but never ends early.
+  /// wall clock. After that, each leader advances it from the last record with its monotonic clock. Setting a wall
+  /// clock therefore has no effect; put a time of day that users see into the command. Log time stops while the whole
+  /// group is down or the leader's machine is suspended, so a lease may last longer but never ends early.
   /// See node_options::log_time_follows_calendar.
   std::uint64_t time_ns = 0;
   bytes_view payload;  ///< valid until apply() returns
@@ -82,9 +67,9 @@ class snapshot_sink {
 /// Supplies the bytes of a snapshot. The pieces may have other sizes than those that were written.
 class snapshot_source {
  public:
-  /// Reads up to into.size() bytes. One read at a time. Throws on I/O errors.
-  /// @return the number of bytes read; 0 only at the end, or if `into` is empty.
-  virtual awaitable<std::size_t> read(mutable_bytes into) = 0;
+  /// Reads up to buffer.size() bytes. One read at a time. Throws on I/O errors.
+  /// @return the number of bytes read; 0 only at the end, or if `buffer` is empty.
+  virtual awaitable<std::size_t> read(mutable_bytes buffer) = 0;
 
  protected:
   ~snapshot_source() = default;
@@ -96,23 +81,42 @@ struct unrestorable_state : std::runtime_error {
   using std::runtime_error::runtime_error;
 };
 
-/// Reads until `into` is full.
+/// Reads until `buffer` is full.
 /// @throws system_error: errc::truncated if the source ends first.
-inline awaitable<void> read_whole(snapshot_source& from, mutable_bytes into) {
-  while (!into.empty()) {
-    const std::size_t count = co_await from.read(into);
+inline awaitable<void> read_whole(snapshot_source& source, mutable_bytes buffer) {
+  while (!buffer.empty()) {
+    const std::size_t count = co_await source.read(buffer);
     if (count == 0) throw system_error(errc::truncated);
-    into = into.subspan(count);
+    buffer = buffer.subspan(count);
   }
 }
 
+/// A state that a group replicates. Each node applies every committed command in log order, so all machines reach the
+/// same state.
+///
+/// @code
+///   struct counter {
+///     std::uint64_t sum = 0;
+///     void apply(const raft::entry& next, byte_buffer& result);            // changes sum, appends the answer
+///     awaitable<void> snapshot(raft::snapshot_sink& sink);                 // writes what restore() reads
+///     awaitable<void> restore(raft::snapshot_source& source);
+///   };
+///   static_assert(raft::state_machine<counter>);
+/// @endcode
+///
 /// `apply(entry, result)` changes the state and appends the answer to `result`, whose existing bytes it keeps. It must
 /// depend only on the state and the entry: not on a clock, randomness, addresses or the order of a hash table. It must
 /// accept any payload. An invalid command gets an answer that reports the error, and changes nothing. An exception
 /// stops the node, and every other node at the same record: see apply_failed.
 ///
-/// `snapshot(sink)` writes the state as the top of this file describes. Equal states must write equal bytes. Only one
-/// snapshot runs at a time. An exception or a cancellation must leave the state unchanged.
+/// `snapshot(sink)` writes the state. Equal states must write equal bytes. Only one snapshot runs at a time. An
+/// exception or a cancellation must leave the state unchanged.
+///
+/// The node keeps applying commands while a snapshot is written. A snapshot must hold the state at the moment when
+/// snapshot() starts, and nothing is applied until it first suspends. So snapshot() begins by taking a cheap view of
+/// the state (copy-on-write, a shared immutable root, or a copy of a small state), and releases that view however it
+/// ends. A write suspends for as long as the disk or the network needs. Write a big state in pieces, so that it is
+/// never in memory twice.
 ///
 /// `restore(source)` reads the source to its end and replaces the state. It throws if the bytes are not a snapshot.
 /// Neither apply() nor snapshot() runs meanwhile. After an exception or a cancellation the state is lost, and only

@@ -64,37 +64,37 @@ LOCKSTEP_SEQUENCER_DECL const effects& core::tick(instant now) {
   return done();
 }
 
-LOCKSTEP_SEQUENCER_DECL const effects& core::receive(const message& in, instant now) {
+LOCKSTEP_SEQUENCER_DECL const effects& core::receive(const message& incoming, instant now) {
   begin(now);
-  if (in.epoch >= max_epoch) return done();  // a correct node never gets that far
-  peer* const from = find_peer(in.from);
+  if (incoming.epoch >= max_epoch) return done();  // a correct node never gets that far
+  peer* const from = find_peer(incoming.from);
   if (!from) {
-    if (in.type == message_type::probe) on_probe(in);
+    if (incoming.type == message_type::probe) on_probe(incoming);
     return done();
   }
   from->reachable = true;
-  seen_ = std::max(seen_, in.epoch);
-  note_resignation(*from, in);
-  if (must_hold(in)) {
-    from->held = in;
+  seen_ = std::max(seen_, incoming.epoch);
+  note_resignation(*from, incoming);
+  if (must_hold(incoming)) {
+    from->held = incoming;
     return done();
   }
-  switch (in.type) {
-    case message_type::probe: on_probe(in); break;
-    case message_type::election: on_election(in); break;
-    case message_type::answer: on_answer(in); break;
-    case message_type::claim: on_claim(in); break;
-    case message_type::consent: on_consent(in); break;
+  switch (incoming.type) {
+    case message_type::probe: on_probe(incoming); break;
+    case message_type::election: on_election(incoming); break;
+    case message_type::answer: on_answer(incoming); break;
+    case message_type::claim: on_claim(incoming); break;
+    case message_type::consent: on_consent(incoming); break;
     case message_type::coordinator:
-    case message_type::heartbeat: on_leader_message(in); break;
-    case message_type::heartbeat_reply: on_heartbeat_reply(in); break;
+    case message_type::heartbeat: on_leader_message(incoming); break;
+    case message_type::heartbeat_reply: on_heartbeat_reply(incoming); break;
   }
   return done();
 }
 
-LOCKSTEP_SEQUENCER_DECL const effects& core::suspect(node_id other, std::string_view why, instant now) {
+LOCKSTEP_SEQUENCER_DECL const effects& core::suspect(node_id other, std::string_view reason, instant now) {
   begin(now);
-  on_unreachable(other, "node " + std::to_string(other) + " is suspected: " + std::string(why));
+  on_unreachable(other, "node " + std::to_string(other) + " is suspected: " + std::string(reason));
   return done();
 }
 

@@ -35,8 +35,8 @@ LOCKSTEP_SEQUENCER_DECL instant core::steps_down_at() const {
   return lease_end_by([](const peer& of) { return std::max(of.heard, of.flowed); });
 }
 
-LOCKSTEP_SEQUENCER_DECL void core::note_transfer(node_id other, instant at) {
-  if (peer* const known = find_peer(other)) known->flowed = std::max(known->flowed, at);
+LOCKSTEP_SEQUENCER_DECL void core::note_transfer(node_id other, instant moment) {
+  if (peer* const known = find_peer(other)) known->flowed = std::max(known->flowed, moment);
 }
 
 // Earlier releases do not return the leader's clock.

@@ -6,18 +6,18 @@
 
 namespace lockstep::election {
 
-LOCKSTEP_SEQUENCER_DECL std::string describe(const suspicion& why) {
+LOCKSTEP_SEQUENCER_DECL std::string describe(const suspicion& evidence) {
   const auto ms = [](std::chrono::nanoseconds time) {
     return std::to_string(std::chrono::duration_cast<std::chrono::milliseconds>(time).count()) + " ms";
   };
-  std::string text = why.last_contact ? "silent for " : "never heard from, for ";
-  text += ms(why.silence) + ", " + std::to_string(why.missed_beats) + " heartbeats missed";
-  if (why.phi > 0) {
+  std::string text = evidence.last_contact ? "silent for " : "never heard from, for ";
+  text += ms(evidence.silence) + ", " + std::to_string(evidence.missed_beats) + " heartbeats missed";
+  if (evidence.phi > 0) {
     char number[16];
-    std::snprintf(number, sizeof number, "%.1f", why.phi);
+    std::snprintf(number, sizeof number, "%.1f", evidence.phi);
     text += std::string(", phi ") + number;
   }
-  if (why.own_pause.count() > 0) text += ", after a local pause of " + ms(why.own_pause);
+  if (evidence.own_pause.count() > 0) text += ", after a local pause of " + ms(evidence.own_pause);
   return text;
 }
 

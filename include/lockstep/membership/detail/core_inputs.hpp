@@ -30,34 +30,34 @@ LOCKSTEP_SEQUENCER_DECL const effects& core::tick(instant now) {
   return effects_;
 }
 
-LOCKSTEP_SEQUENCER_DECL const effects& core::receive(const message& in, instant now) {
+LOCKSTEP_SEQUENCER_DECL const effects& core::receive(const message& incoming, instant now) {
   begin(now);
   if (is_over()) return effects_;
-  if (in.cluster != options_.cluster) {
-    if (in.type == message_type::join) refuse(in.from, refusal::wrong_cluster);
+  if (incoming.cluster != options_.cluster) {
+    if (incoming.type == message_type::join) refuse(incoming.from, refusal::wrong_cluster);
     // A wrong_cluster refusal necessarily comes from another cluster.
-    if (in.type != message_type::refused) return effects_;
+    if (incoming.type != message_type::refused) return effects_;
   }
-  const bool is_answer =
-      in.type == message_type::join_ack || in.type == message_type::refused || in.type == message_type::leave_ack;
-  if (is_answer && in.life != options_.self.life) return effects_;
-  if (in.type != message_type::refused && !admits(in.from)) {
-    on_not_admitted(in);
+  const bool is_answer = incoming.type == message_type::join_ack || incoming.type == message_type::refused ||
+                         incoming.type == message_type::leave_ack;
+  if (is_answer && incoming.life != options_.self.life) return effects_;
+  if (incoming.type != message_type::refused && !admits(incoming.from)) {
+    on_not_admitted(incoming);
     return effects_;
   }
-  switch (in.type) {
-    case message_type::join: on_join(in); break;
-    case message_type::join_ack: on_join_ack(in); break;
+  switch (incoming.type) {
+    case message_type::join: on_join(incoming); break;
+    case message_type::join_ack: on_join_ack(incoming); break;
     case message_type::refused:
-      if (std::holds_alternative<joining>(state_)) on_refused(in.why, in.from);
+      if (std::holds_alternative<joining>(state_)) on_refused(incoming.why, incoming.from);
       break;
-    case message_type::leave: on_leave(in); break;
+    case message_type::leave: on_leave(incoming); break;
     case message_type::leave_ack:
       if (!std::holds_alternative<leaving>(state_)) break;
       state_ = left{};
       effects_.left = true;
       break;
-    case message_type::members: on_members(in); break;
+    case message_type::members: on_members(incoming); break;
   }
   return effects_;
 }

@@ -133,90 +133,90 @@ LOCKSTEP_DECL std::string_view describe(change_error error) noexcept {
   return "Unknown error.";
 }
 
-LOCKSTEP_DECL change_result simple_change(const configuration& now, changes_view changes) {
-  if (now.is_joint()) return {change_error::already_joint, {}};
-  detail::changing next(now);
+LOCKSTEP_DECL change_result simple_change(const configuration& current, changes_view changes) {
+  if (current.is_joint()) return {change_error::already_joint, {}};
+  detail::changing next(current);
   next.make(changes);
   change_result result = next.finish();
-  if (result && detail::voters_that_differ(now, result.config) > 1) return {change_error::too_many_voters, {}};
+  if (result && detail::voters_that_differ(current, result.config) > 1) return {change_error::too_many_voters, {}};
   return result;
 }
 
-LOCKSTEP_DECL change_result enter_joint(const configuration& now, changes_view changes, bool auto_leave) {
-  if (now.is_joint()) return {change_error::already_joint, {}};
-  if (now.voters.incoming.empty()) return {change_error::no_voters_yet, {}};
-  detail::changing next(now);
+LOCKSTEP_DECL change_result enter_joint(const configuration& current, changes_view changes, bool auto_leave) {
+  if (current.is_joint()) return {change_error::already_joint, {}};
+  if (current.voters.incoming.empty()) return {change_error::no_voters_yet, {}};
+  detail::changing next(current);
   next.keep_outgoing(auto_leave);
   next.make(changes);
   return next.finish();
 }
 
-LOCKSTEP_DECL change_result leave_joint(const configuration& now) {
-  if (!now.is_joint()) return {change_error::not_joint, {}};
-  detail::changing next(now);
+LOCKSTEP_DECL change_result leave_joint(const configuration& current) {
+  if (!current.is_joint()) return {change_error::not_joint, {}};
+  detail::changing next(current);
   next.drop_outgoing();
   return next.finish();
 }
 
-LOCKSTEP_DECL change_result apply(const configuration& now, const change_list& list) {
-  if (list.how == transition::simple) return simple_change(now, list.changes);
-  return enter_joint(now, list.changes, list.how == transition::joint_auto_leave);
+LOCKSTEP_DECL change_result apply(const configuration& current, const change_list& list) {
+  if (list.how == transition::simple) return simple_change(current, list.changes);
+  return enter_joint(current, list.changes, list.how == transition::joint_auto_leave);
 }
 
-LOCKSTEP_DECL change moved_to(const configuration& now, node_id who, std::string address) {
-  const change_type votes = now.witnesses.contains(who) ? change_type::add_witness : change_type::add_voter;
-  return {now.voters.contains(who) ? votes : change_type::add_learner, who, std::move(address)};
+LOCKSTEP_DECL change moved_to(const configuration& current, node_id id, std::string address) {
+  const change_type votes = current.witnesses.contains(id) ? change_type::add_witness : change_type::add_voter;
+  return {current.voters.contains(id) ? votes : change_type::add_learner, id, std::move(address)};
 }
 
-LOCKSTEP_DECL transition needed_transition(const configuration& now, changes_view changes) {
-  const bool several = simple_change(now, changes).error == change_error::too_many_voters;
+LOCKSTEP_DECL transition needed_transition(const configuration& current, changes_view changes) {
+  const bool several = simple_change(current, changes).error == change_error::too_many_voters;
   return several ? transition::joint_auto_leave : transition::simple;
 }
 
-LOCKSTEP_DECL void encode_changes(byte_buffer& to, const change_list& list) {
+LOCKSTEP_DECL void encode_changes(byte_buffer& buffer, const change_list& list) {
   assert(list.changes.size() <= max_changes);
-  std::byte* const fixed = to.extend(detail::changes_fixed_bytes);
+  std::byte* const fixed = buffer.extend(detail::changes_fixed_bytes);
   store_le<std::uint8_t>(fixed, detail::changes_version);
   store_le<std::uint8_t>(fixed + 1, static_cast<std::uint8_t>(list.how));
   store_le<std::uint16_t>(fixed + 2, static_cast<std::uint16_t>(list.changes.size()));
   for (const change& each : list.changes) {
     assert(each.address.size() <= max_address_bytes);
-    std::byte* const at = to.extend(detail::change_fixed_bytes);
+    std::byte* const at = buffer.extend(detail::change_fixed_bytes);
     store_le<std::uint8_t>(at, static_cast<std::uint8_t>(each.type));
     store_le<std::uint8_t>(at + 1, static_cast<std::uint8_t>(each.address.size()));
     store_le<node_id>(at + 2, each.node);
-    to.append(as_bytes(each.address));
+    buffer.append(as_bytes(each.address));
   }
 }
 
-LOCKSTEP_DECL std::optional<change_list> decode_changes(bytes_view from) {
-  if (from.size() < detail::changes_fixed_bytes) return std::nullopt;
-  const auto version = load_le<std::uint8_t>(from.data());
-  const auto how = load_le<std::uint8_t>(from.data() + 1);
-  const std::size_t count = load_le<std::uint16_t>(from.data() + 2);
-  from = from.subspan(detail::changes_fixed_bytes);
+LOCKSTEP_DECL std::optional<change_list> decode_changes(bytes_view bytes) {
+  if (bytes.size() < detail::changes_fixed_bytes) return std::nullopt;
+  const auto version = load_le<std::uint8_t>(bytes.data());
+  const auto how = load_le<std::uint8_t>(bytes.data() + 1);
+  const std::size_t count = load_le<std::uint16_t>(bytes.data() + 2);
+  bytes = bytes.subspan(detail::changes_fixed_bytes);
   if (version != detail::changes_version || how > static_cast<std::uint8_t>(transition::joint_explicit)) {
     return std::nullopt;
   }
-  if (count > max_changes || count * detail::change_fixed_bytes > from.size()) return std::nullopt;
+  if (count > max_changes || count * detail::change_fixed_bytes > bytes.size()) return std::nullopt;
 
   change_list list;
   list.how = static_cast<transition>(how);
   list.changes.reserve(count);
   while (list.changes.size() < count) {
-    if (from.size() < detail::change_fixed_bytes) return std::nullopt;
-    const auto type = load_le<std::uint8_t>(from.data());
-    const std::size_t length = load_le<std::uint8_t>(from.data() + 1);
-    const auto node = load_le<node_id>(from.data() + 2);
-    from = from.subspan(detail::change_fixed_bytes);
+    if (bytes.size() < detail::change_fixed_bytes) return std::nullopt;
+    const auto type = load_le<std::uint8_t>(bytes.data());
+    const std::size_t length = load_le<std::uint8_t>(bytes.data() + 1);
+    const auto node = load_le<node_id>(bytes.data() + 2);
+    bytes = bytes.subspan(detail::change_fixed_bytes);
     if (type < static_cast<std::uint8_t>(change_type::add_voter) ||
-        type > static_cast<std::uint8_t>(change_type::remove) || length > from.size()) {
+        type > static_cast<std::uint8_t>(change_type::remove) || length > bytes.size()) {
       return std::nullopt;
     }
-    list.changes.push_back({static_cast<change_type>(type), node, std::string(as_text(from.first(length)))});
-    from = from.subspan(length);
+    list.changes.push_back({static_cast<change_type>(type), node, std::string(as_text(bytes.first(length)))});
+    bytes = bytes.subspan(length);
   }
-  if (!from.empty()) return std::nullopt;
+  if (!bytes.empty()) return std::nullopt;
   return list;
 }
 

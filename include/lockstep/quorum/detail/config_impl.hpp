@@ -83,40 +83,40 @@ LOCKSTEP_DECL std::optional<std::string_view> broken_invariant(const configurati
   return std::nullopt;
 }
 
-LOCKSTEP_DECL void encode_configuration(byte_buffer& to, const configuration& config) {
+LOCKSTEP_DECL void encode_configuration(byte_buffer& buffer, const configuration& config) {
   assert(!broken_invariant(config));
   const auto sets = detail::sets_of(config);
-  std::byte* at = to.extend(detail::configuration_fixed_bytes);
+  std::byte* at = buffer.extend(detail::configuration_fixed_bytes);
   store_le<std::uint8_t>(at++, detail::configuration_version);
   store_le<std::uint8_t>(at++, config.auto_leave ? 1 : 0);
   for (const id_set* const each : sets) store_le<std::uint8_t>(at++, static_cast<std::uint8_t>(each->size()));
   store_le<std::uint8_t>(at, 0);
   for (const id_set* const each : sets) {
-    for (const node_id id : *each) store_le<node_id>(to.extend(sizeof id), id);
+    for (const node_id id : *each) store_le<node_id>(buffer.extend(sizeof id), id);
   }
   for (const auto& [id, address] : config.addresses) {
-    store_le<node_id>(to.extend(sizeof id), id);
-    store_le<std::uint8_t>(to.extend(1), static_cast<std::uint8_t>(address.size()));
-    to.append(as_bytes(address));
+    store_le<node_id>(buffer.extend(sizeof id), id);
+    store_le<std::uint8_t>(buffer.extend(1), static_cast<std::uint8_t>(address.size()));
+    buffer.append(as_bytes(address));
   }
 }
 
-LOCKSTEP_DECL std::optional<configuration> decode_configuration(bytes_view from) {
-  if (from.size() < detail::configuration_fixed_bytes || from.size() > max_configuration_bytes) return std::nullopt;
+LOCKSTEP_DECL std::optional<configuration> decode_configuration(bytes_view bytes) {
+  if (bytes.size() < detail::configuration_fixed_bytes || bytes.size() > max_configuration_bytes) return std::nullopt;
   std::array<std::uint8_t, detail::configuration_fixed_bytes> fixed;
-  for (std::size_t i = 0; i < fixed.size(); ++i) fixed[i] = load_le<std::uint8_t>(from.data() + i);
-  from = from.subspan(fixed.size());
+  for (std::size_t i = 0; i < fixed.size(); ++i) fixed[i] = load_le<std::uint8_t>(bytes.data() + i);
+  bytes = bytes.subspan(fixed.size());
   if (fixed[0] != detail::configuration_version || fixed[1] > 1 || fixed[7] != 0) return std::nullopt;
 
   configuration config;
   config.auto_leave = fixed[1] == 1;
   const bool whole =
-      detail::take_ids(from, fixed[2], config.voters.incoming) &&
-      detail::take_ids(from, fixed[3], config.voters.outgoing) && detail::take_ids(from, fixed[4], config.learners) &&
-      detail::take_ids(from, fixed[5], config.learners_next) && detail::take_ids(from, fixed[6], config.witnesses);
+      detail::take_ids(bytes, fixed[2], config.voters.incoming) &&
+      detail::take_ids(bytes, fixed[3], config.voters.outgoing) && detail::take_ids(bytes, fixed[4], config.learners) &&
+      detail::take_ids(bytes, fixed[5], config.learners_next) && detail::take_ids(bytes, fixed[6], config.witnesses);
   if (!whole) return std::nullopt;
-  while (!from.empty()) {
-    if (!detail::take_address(from, config.addresses)) return std::nullopt;
+  while (!bytes.empty()) {
+    if (!detail::take_address(bytes, config.addresses)) return std::nullopt;
   }
   if (broken_invariant(config)) return std::nullopt;
   return config;

@@ -198,9 +198,9 @@ std::optional<snapshot_info> basic_snapshot_store<Env>::newest_before(index_t in
 }
 
 template <environment Env>
-auto basic_snapshot_store<Env>::begin(position at, configuration config, group_id group) -> std::unique_ptr<writer> {
+auto basic_snapshot_store<Env>::begin(position last, configuration config, group_id group) -> std::unique_ptr<writer> {
   shared_->throw_if_failed();
-  auto result = std::make_unique<writer>(passkey(), shared_, at, std::move(config), group);
+  auto result = std::make_unique<writer>(passkey(), shared_, last, std::move(config), group);
   result->begin();
   return result;
 }
@@ -239,16 +239,16 @@ auto basic_snapshot_store<Env>::receive(snapshot_id id) -> awaitable<std::unique
 }
 
 template <environment Env>
-awaitable<void> basic_snapshot_store<Env>::remove_older(std::size_t keep) {
-  assert(keep != 0);
+awaitable<void> basic_snapshot_store<Env>::remove_older(std::size_t count) {
+  assert(count != 0);
   shared_->throw_if_failed();
   std::vector<entry>& entries = shared_->entries;
   auto oldest_kept = entries.end();
-  while (keep != 0 && oldest_kept != entries.begin()) {
+  while (count != 0 && oldest_kept != entries.begin()) {
     --oldest_kept;
-    if (oldest_kept->good) --keep;
+    if (oldest_kept->good) --count;
   }
-  if (keep != 0 || oldest_kept == entries.begin()) co_return;
+  if (count != 0 || oldest_kept == entries.begin()) co_return;
   for (const index_t end = oldest_kept->index; entries.front().index != end; entries.erase(entries.begin())) {
     const std::string path = shared_->path(entries.front().index, suffix);
     const error_code ec = lockstep::detail::remove_if_present(*shared_->env, path);

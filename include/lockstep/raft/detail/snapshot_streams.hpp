@@ -8,12 +8,12 @@ namespace lockstep::raft {
 // --- the writer
 
 template <environment Env>
-basic_snapshot_store<Env>::writer::writer(passkey, std::shared_ptr<shared> of, position at, configuration config,
+basic_snapshot_store<Env>::writer::writer(passkey, std::shared_ptr<shared> store, position last, configuration config,
                                           group_id group)
-    : of_(std::move(of)),
-      header_{of_->options.block_bytes, at, std::move(config), group},
-      path_(of_->path(at.index, file_paths::temporary_suffix)) {
-  assert(!of_->writing && at.index != 0);
+    : of_(std::move(store)),
+      header_{of_->options.block_bytes, last, std::move(config), group},
+      path_(of_->path(last.index, file_paths::temporary_suffix)) {
+  assert(!of_->writing && last.index != 0);
   of_->writing = true;
 }
 
@@ -127,14 +127,14 @@ bytes_view basic_snapshot_store<Env>::reader::load(std::uint64_t block) {
 }
 
 template <environment Env>
-std::size_t basic_snapshot_store<Env>::reader::read(mutable_bytes into) {
+std::size_t basic_snapshot_store<Env>::reader::read(mutable_bytes buffer) {
   const std::size_t block_bytes = parts_.header().block_bytes;
   std::size_t done = 0;
-  while (done < into.size() && read_ < info_.state_bytes) {
+  while (done < buffer.size() && read_ < info_.state_bytes) {
     const bytes_view encoded = load(read_ / block_bytes);
     const bytes_view state = encoded.first(encoded.size() - snapshot_format::check_bytes).subspan(read_ % block_bytes);
-    const std::size_t taken = std::min(state.size(), into.size() - done);
-    std::memcpy(into.data() + done, state.data(), taken);
+    const std::size_t taken = std::min(state.size(), buffer.size() - done);
+    std::memcpy(buffer.data() + done, state.data(), taken);
     done += taken;
     read_ += taken;
   }
@@ -162,8 +162,8 @@ bytes_view basic_snapshot_store<Env>::reader::chunk(std::uint64_t offset) {
 // --- the receiver
 
 template <environment Env>
-basic_snapshot_store<Env>::receiver::receiver(passkey, std::shared_ptr<shared> of, const snapshot_id& id)
-    : of_(std::move(of)),
+basic_snapshot_store<Env>::receiver::receiver(passkey, std::shared_ptr<shared> store, const snapshot_id& id)
+    : of_(std::move(store)),
       id_(id),
       path_(of_->path(id.at.index, part_suffix)),
       trailer_(snapshot_format::trailer{id.bytes, id.checksum}.encode()) {

@@ -99,37 +99,38 @@ const effects& core<Log>::tick(instant now) {
 }
 
 template <core_log Log>
-void core<Log>::note_transfer(node_id other, instant when) {
+void core<Log>::note_transfer(node_id other, instant moment) {
   if (leading* const lead = as_leader()) {
     for (typename leading::peer& each : lead->peers) {
-      if (each.id == other) each.heard = std::max(each.heard, when);
+      if (each.id == other) each.heard = std::max(each.heard, moment);
     }
   }
   if (taking_over* const takeover = as_taking_over(); takeover && (other == source() || awaited().contains(other))) {
-    takeover->until = std::max(takeover->until, when + options_.takeover_limit);
+    takeover->until = std::max(takeover->until, moment + options_.takeover_limit);
   }
-  if (other == source()) comparison_.postpone_fetches(when + options_.fetch_retry);
+  if (other == source()) comparison_.postpone_fetches(moment + options_.fetch_retry);
 }
 
 template <core_log Log>
-const effects& core<Log>::receive(const message& in, instant now) {
+const effects& core<Log>::receive(const message& incoming, instant now) {
   begin(now);
-  if (role() == role::retired || in.from == options_.id || !options_.members.contains(in.from)) return done();
-  if (in.type == message_type::ack) on_reminder(in);
-  const bool is_valid_in_any_epoch = in.type == message_type::submit || in.type == message_type::submitted;
-  if (!is_valid_in_any_epoch && !accept_sender_epoch(in)) return done();
-  switch (in.type) {
-    case message_type::takeover: on_takeover(in); break;
-    case message_type::takeover_answer: on_takeover_answer(in); break;
-    case message_type::records: on_records(in); break;
-    case message_type::fetch: on_fetch(in); break;
+  if (role() == role::retired || incoming.from == options_.id || !options_.members.contains(incoming.from))
+    return done();
+  if (incoming.type == message_type::ack) on_reminder(incoming);
+  const bool is_valid_in_any_epoch = incoming.type == message_type::submit || incoming.type == message_type::submitted;
+  if (!is_valid_in_any_epoch && !accept_sender_epoch(incoming)) return done();
+  switch (incoming.type) {
+    case message_type::takeover: on_takeover(incoming); break;
+    case message_type::takeover_answer: on_takeover_answer(incoming); break;
+    case message_type::records: on_records(incoming); break;
+    case message_type::fetch: on_fetch(incoming); break;
     case message_type::compacted:
-      if (in.from == source()) on_compacted();
+      if (incoming.from == source()) on_compacted();
       break;
-    case message_type::ack: on_ack(in); break;
+    case message_type::ack: on_ack(incoming); break;
     case message_type::refused: break;  // only its epoch matters
-    case message_type::submit: on_forwarded(in); break;
-    case message_type::submitted: on_submitted(in); break;
+    case message_type::submit: on_forwarded(incoming); break;
+    case message_type::submitted: on_submitted(incoming); break;
   }
   return done();
 }

@@ -10,17 +10,17 @@ namespace lockstep::sequencer {
 // --- a node submits
 
 template <core_log Log>
-const effects& core<Log>::submit(const submission& in, instant now) {
+const effects& core<Log>::submit(const submission& request, instant now) {
   begin(now);
   if (role() != role::follower || leader() == 0) {
-    on_submit(in, options_.id);
+    on_submit(request, options_.id);
     return done();
   }
   message& forwarded = send(leader(), message_type::submit);
-  forwarded.sender = in.sender;
-  forwarded.n = in.n;
-  forwarded.since_ns = in.since_ns;
-  forwarded.payload = in.payload;
+  forwarded.sender = request.sender;
+  forwarded.n = request.n;
+  forwarded.since_ns = request.since_ns;
+  forwarded.payload = request.payload;
   return done();
 }
 

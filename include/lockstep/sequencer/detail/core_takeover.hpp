@@ -94,7 +94,7 @@ bool core<Log>::awaits_reachable() const {
   return awaited().common_with(reachable_) != 0;
 }
 
-// A log that is being refilled has no accepted epoch. But a record of an epoch follows that epoch's initial order.
+// A log that is being repaired has no accepted epoch. But a record of an epoch follows that epoch's initial order.
 template <core_log Log>
 std::pair<epoch_t, index_t> core<Log>::rank_of(const typename taking_over::member& log) const {
   return {options_.quorum_acks ? std::max(log.accepted, log.last.epoch) : log.accepted, log.last.index};

@@ -6,15 +6,15 @@
 
 namespace lockstep::sequencer {
 
-LOCKSTEP_SEQUENCER_DECL void holdback::add(const position& at, const record_batch& records) {
-  auto place = std::lower_bound(waiting_.begin(), waiting_.end(), at.index,
+LOCKSTEP_SEQUENCER_DECL void holdback::add(const position& previous, const record_batch& records) {
+  auto place = std::lower_bound(waiting_.begin(), waiting_.end(), previous.index,
                                 [](const held& each, index_t index) { return each.at.index < index; });
-  if (place != waiting_.end() && place->at.index == at.index) {
+  if (place != waiting_.end() && place->at.index == previous.index) {
     if (place->records.last() >= records.last()) return;
     bytes_ -= place->records.bytes().size();
-    *place = {at, records.copy()};
+    *place = {previous, records.copy()};
   } else {
-    waiting_.insert(place, {at, records.copy()});
+    waiting_.insert(place, {previous, records.copy()});
   }
   bytes_ += records.bytes().size();
   while (bytes_ > max_bytes_) drop(std::prev(waiting_.end()), waiting_.end());

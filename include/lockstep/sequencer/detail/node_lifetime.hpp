@@ -50,7 +50,7 @@ basic_node<Env>::basic_node(Env& env, node_options options, program& around, fil
 }
 
 template <environment Env>
-auto basic_node<Env>::open(Env& env, node_options options, program& around, detail::kept_state<Env>* state)
+auto basic_node<Env>::open(Env& env, node_options options, program& application, detail::kept_state<Env>* state)
     -> awaitable<std::unique_ptr<basic_node>> {
   options.directory = absolute_path(env, std::move(options.directory));
   options.core.members = {};
@@ -69,7 +69,7 @@ auto basic_node<Env>::open(Env& env, node_options options, program& around, deta
   if (options.has_run && opened.hard->is_new()) co_await note_loss(options, *opened.hard);
 
   std::unique_ptr<basic_node> made;
-  const open_attempt attempt = [&] { return try_open(env, options, around, opened, made); };
+  const open_attempt attempt = [&] { return try_open(env, options, application, opened, made); };
   const mend_options<Env> mending = detail::mending_of(env, options);
   const auto open_files = [&]() -> awaitable<void> {
     const std::uint64_t repairs = co_await open_or_mend(env, mending, attempt);
@@ -265,9 +265,9 @@ awaitable<void> basic_node<Env>::write_checkpoints() {
 }
 
 template <environment Env>
-awaitable<void> basic_node<Env>::serve(channel_type& from) {
+awaitable<void> basic_node<Env>::serve(channel_type& connection) {
   if (driver_.stopped()) throw system_error(errc::closed);
-  co_await transfer_.serve(from, driver_.callers());
+  co_await transfer_.serve(connection, driver_.callers());
 }
 
 template <environment Env>
@@ -312,7 +312,7 @@ template <environment Env>
 std::string basic_node<Env>::why_not_ready() const {
   if (!why_no_leader_.empty()) return "no leader: " + why_no_leader_;
   if (replays_) return "this node replays its log";
-  if (hard_->state().lost) return "this node has lost records, and waits for the group to refill it";
+  if (hard_->state().lost) return "this node has lost records, and waits for the group to repair it";
   if (const node_id from = transfer_.copies_from()) return "this node catches up from node " + std::to_string(from);
   if (core_->role() == role::taking_over) {
     std::string text = "this node takes over as leader";

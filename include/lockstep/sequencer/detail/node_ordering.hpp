@@ -71,19 +71,19 @@ bool basic_node<Env>::submit_in_turn(const submission& of) {
 }
 
 template <environment Env>
-bool basic_node<Env>::try_submit(const submission& of) {
-  if (!can_submit(of)) return false;
-  driver_.step([&]() -> const effects& { return core_->submit(of, driver_.now()); });
+bool basic_node<Env>::try_submit(const submission& request) {
+  if (!can_submit(request)) return false;
+  driver_.step([&]() -> const effects& { return core_->submit(request, driver_.now()); });
   return true;
 }
 
 // --- the leader receives it, the followers its record, and the leader their acknowledgements
 
 template <environment Env>
-awaitable<void> basic_node<Env>::hear(node_id from, const frame_view& frame) {
+awaitable<void> basic_node<Env>::hear(node_id sender, const frame_view& frame) {
   const std::optional<message> decoded = decode_message(frame.payload);
-  if (!decoded || decoded->from != from || decoded->to != options_.core.id) {
-    throw system_error(errc::malformed, "from node " + std::to_string(from));
+  if (!decoded || decoded->from != sender || decoded->to != options_.core.id) {
+    throw system_error(errc::malformed, "from node " + std::to_string(sender));
   }
   receive(*decoded);
   co_return;
@@ -91,18 +91,18 @@ awaitable<void> basic_node<Env>::hear(node_id from, const frame_view& frame) {
 
 // A message may be dropped here: the protocol requests it again.
 template <environment Env>
-void basic_node<Env>::receive(const message& of) {
-  if (driver_.stopped() || of.to != options_.core.id || of.from == of.to) return;
-  if (driver_.ready()) return dispatch(of);
-  const bool outlasts_catch_up = of.type == message_type::ack || of.type == message_type::submitted;
+void basic_node<Env>::receive(const message& incoming) {
+  if (driver_.stopped() || incoming.to != options_.core.id || incoming.from == incoming.to) return;
+  if (driver_.ready()) return dispatch(incoming);
+  const bool outlasts_catch_up = incoming.type == message_type::ack || incoming.type == message_type::submitted;
   if (transfer_.copies_from() != 0 && !outlasts_catch_up) return;  // an ack may show a loss
-  const std::size_t bytes = of.records.bytes().size() + of.payload.size();
+  const std::size_t bytes = incoming.records.bytes().size() + incoming.payload.size();
   constexpr std::size_t max_posted = 10'000;
   if (driver_.posted() >= max_posted || posted_bytes_ + bytes > options_.core.holdback_bytes) return;
-  message kept = of;
-  if (!of.records.empty()) kept.records = of.records.copy();
+  message kept = incoming;
+  if (!incoming.records.empty()) kept.records = incoming.records.copy();
   posted_bytes_ += bytes;
-  driver_.post([this, bytes, kept, payload = std::vector(of.payload.begin(), of.payload.end())]() mutable {
+  driver_.post([this, bytes, kept, payload = std::vector(incoming.payload.begin(), incoming.payload.end())]() mutable {
     posted_bytes_ -= bytes;
     kept.payload = payload;
     dispatch(kept);

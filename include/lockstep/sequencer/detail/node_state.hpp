@@ -31,7 +31,7 @@ class kept_state {
   virtual awaitable<void> wait_while_held() = 0;
   /// See basic_snapshots::freeze().
   virtual awaitable<gate::holder> freeze() = 0;
-  /// Whether the state can be rebuilt without the records after `keep`. Otherwise truncate() empties the log.
+  /// Whether the state can be reloaded without the records after `keep`. Otherwise truncate() empties the log.
   [[nodiscard]] virtual bool can_rewind_to(index_t keep) const = 0;
   virtual awaitable<void> truncate(index_t keep) = 0;
   /// Copies another member's log, and its snapshot if necessary.

@@ -73,8 +73,8 @@ LOCKSTEP_SEQUENCER_DECL void sender_table::forget_oldest() {
   by_use_.splice(by_use_.end(), by_use_, by_use_.begin());
 }
 
-LOCKSTEP_SEQUENCER_DECL void sender_table::encode(byte_buffer& to) const {
-  field_writer out(to);
+LOCKSTEP_SEQUENCER_DECL void sender_table::encode(byte_buffer& buffer) const {
+  field_writer out(buffer);
   out.number(time_ns_).number(forgotten_ns_).number(std::uint64_t{remembered_});
   for (const session& each : by_use_) {
     if (each.last == 0) continue;
@@ -83,30 +83,30 @@ LOCKSTEP_SEQUENCER_DECL void sender_table::encode(byte_buffer& to) const {
   }
 }
 
-LOCKSTEP_SEQUENCER_DECL std::optional<sender_table> sender_table::decode(field_reader& from,
+LOCKSTEP_SEQUENCER_DECL std::optional<sender_table> sender_table::decode(field_reader& reader,
                                                                          const sender_limits& limits) {
   sender_table made(limits);
-  made.time_ns_ = from.number<std::uint64_t>();
-  made.forgotten_ns_ = from.number<std::uint64_t>();
+  made.time_ns_ = reader.number<std::uint64_t>();
+  made.forgotten_ns_ = reader.number<std::uint64_t>();
   std::uint64_t before_ns = 0;
-  for (auto left = from.number<std::uint64_t>(); left != 0 && from.good(); --left) {
-    const auto sender = from.number<sender_id>();
+  for (auto left = reader.number<std::uint64_t>(); left != 0 && reader.good(); --left) {
+    const auto sender = reader.number<sender_id>();
     if (made.by_sender_.contains(sender)) return std::nullopt;
     session& each = made.find_or_open(sender);
     ++made.remembered_;
-    each.used_ns = from.number<std::uint64_t>();
-    each.last = from.number<std::uint64_t>();
-    const auto numbers = from.number<std::uint64_t>();
+    each.used_ns = reader.number<std::uint64_t>();
+    each.last = reader.number<std::uint64_t>();
+    const auto numbers = reader.number<std::uint64_t>();
     if (each.last == 0 || numbers > each.last || each.used_ns < before_ns || each.used_ns > made.time_ns_) {
       return std::nullopt;
     }
     before_ns = each.used_ns;
-    for (std::uint64_t i = 0; i != numbers && from.good(); ++i) {
-      each.numbers.push_back(from.number<index_t>());
+    for (std::uint64_t i = 0; i != numbers && reader.good(); ++i) {
+      each.numbers.push_back(reader.number<index_t>());
       if (each.numbers.size() > limits.window) each.numbers.pop_front();
     }
   }
-  return from.good() ? std::optional(std::move(made)) : std::nullopt;
+  return reader.good() ? std::optional(std::move(made)) : std::nullopt;
 }
 
 LOCKSTEP_SEQUENCER_DECL sender_table::verdict sender_table::check(sender_id sender, std::uint64_t n,

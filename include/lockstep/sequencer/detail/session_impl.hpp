@@ -35,11 +35,11 @@ LOCKSTEP_SEQUENCER_DECL std::optional<submission> session::next(instant now) {
   return std::nullopt;
 }
 
-LOCKSTEP_SEQUENCER_DECL void session::unanswered(const submission& of, instant now) noexcept {
-  if (of.sender != sender_ || of.n < first_ || of.n - first_ >= messages_.size()) return;
-  message_state& about = messages_[of.n - first_];
+LOCKSTEP_SEQUENCER_DECL void session::unanswered(const submission& attempt, instant now) noexcept {
+  if (attempt.sender != sender_ || attempt.n < first_ || attempt.n - first_ >= messages_.size()) return;
+  message_state& about = messages_[attempt.n - first_];
   about.is_under_way = false;
-  unattended_ = std::min(unattended_, of.n);
+  unattended_ = std::min(unattended_, attempt.n);
   if (about.sent == 1) about.due = std::min(about.due, now + options_.retry_after);
 }
 

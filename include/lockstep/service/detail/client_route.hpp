@@ -187,7 +187,7 @@ awaitable<void> client_route<Env>::locate_leader(time_point deadline) {
   const address asked = rpc_.where();
   const rpc_status status =
       co_await call(find_leader_method, {}, result, std::max(deadline - this->env().now(), duration(1)));
-  if (!status.ok() && this->env().now() >= deadline) co_return;  // other calls may have more patience with this member
+  if (!status.ok() && this->env().now() >= deadline) co_return;  // other calls may wait longer for this member
   const std::optional<group_view> group = status.ok() ? read_value<group_view>(result.view()) : std::nullopt;
   if (group) rpc_.set_servers(check_.members_of(*group));
   std::optional<address> leader = group ? leader_of(*group) : std::nullopt;

@@ -1,7 +1,8 @@
 // group_check: keeps a client's connections within one group. Another group may have the same name and addresses.
 //
 // The given addresses decide which group is meant. An address that a member has named must have that group's id.
-// Once a restored or recovered group has served the client, it does not return to an earlier group that it has met.
+// Once a group from restore_group() or recover_group() has served the client, it does not return to an earlier group
+// that it has met.
 #pragma once
 
 #include "lockstep/base/values.hpp"

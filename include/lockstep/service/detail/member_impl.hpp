@@ -9,11 +9,11 @@
 namespace lockstep::replicated {
 
 template <environment Env>
-basic_serving_member<Env>::basic_serving_member(Env& env, member_options with,
+basic_serving_member<Env>::basic_serving_member(Env& env, member_options serving,
                                                 std::unique_ptr<basic_engine<Env>> unopened,
                                                 const detail::machine_access& machine)
     : basic_leader_route<Env>(env),
-      options_(std::move(with)),
+      options_(std::move(serving)),
       machine_(machine),
       engine_(std::move(unopened)),
       leading_(env, *engine_, machine_, options_.max_sessions, options_.max_response_bytes),
@@ -66,10 +66,10 @@ void basic_serving_member<Env>::serve_clients() {
 }
 
 template <environment Env>
-void basic_serving_member<Env>::serve_on(basic_server<Env>& by) {
+void basic_serving_member<Env>::serve_on(basic_server<Env>& port) {
   operators().warn_if_open(this->env());
-  engine_->serve_on(by);
-  by.on(options_.client_purpose, service_, options_.clients);
+  engine_->serve_on(port);
+  port.on(options_.client_purpose, service_, options_.clients);
 }
 
 template <environment Env>
@@ -331,9 +331,9 @@ basic_rpc_client<Env>* basic_serving_member<Env>::connection_to(node_id to) {
 }
 
 template <environment Env>
-awaitable<rpc_status> basic_serving_member<Env>::call(node_id to, std::uint32_t method, bytes_view arguments,
+awaitable<rpc_status> basic_serving_member<Env>::call(node_id peer_id, std::uint32_t method, bytes_view arguments,
                                                       byte_buffer& result, duration timeout) {
-  basic_rpc_client<Env>* const rpc = connection_to(to);
+  basic_rpc_client<Env>* const rpc = connection_to(peer_id);
   if (!rpc) co_return rpc_status(errc::closed);
   if (const auto open = rpc->open_connection(); open && timeout > duration(0)) {
     rpc_status status = co_await open->call(method, arguments, result, timeout);
@@ -349,9 +349,9 @@ awaitable<rpc_status> basic_serving_member<Env>::call(node_id to, std::uint32_t 
 }
 
 template <environment Env>
-std::string basic_serving_member<Env>::trouble_with(node_id to) const {
+std::string basic_serving_member<Env>::trouble_with(node_id peer_id) const {
   constexpr unsigned tolerated = 3;  // a new leader may be too busy to accept at once
-  const auto found = connections_.find(to);
+  const auto found = connections_.find(peer_id);
   if (found == connections_.end()) return {};
   const basic_rpc_client<Env>& rpc = *found->second.rpc;
   return rpc.is_connected() || rpc.failures() < tolerated ? std::string() : rpc.why_down();
@@ -360,10 +360,10 @@ std::string basic_serving_member<Env>::trouble_with(node_id to) const {
 // --- operators
 
 template <environment Env>
-void basic_serving_member<Env>::check_operator(const rpc_request& in) const {
-  const std::string operation = detail::operation_of(in.method, in.arguments);
+void basic_serving_member<Env>::check_operator(const rpc_request& request) const {
+  const std::string operation = detail::operation_of(request.method, request.arguments);
   if (operation.empty()) return;
-  const std::string objection = operators().check(*in.peer, operation);
+  const std::string objection = operators().check(*request.peer, operation);
   if (!objection.empty()) throw rpc_error(refused_request, objection);
 }
 

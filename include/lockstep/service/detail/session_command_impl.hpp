@@ -50,8 +50,8 @@ struct session_request_encoder {
 
 }  // namespace detail
 
-LOCKSTEP_DECL void encode_session_request(byte_buffer& to, const session_request& request) {
-  std::visit(detail::session_request_encoder{to}, request);
+LOCKSTEP_DECL void encode_session_request(byte_buffer& buffer, const session_request& request) {
+  std::visit(detail::session_request_encoder{buffer}, request);
 }
 
 LOCKSTEP_DECL std::optional<session_request> decode_session_request(bytes_view bytes) noexcept {

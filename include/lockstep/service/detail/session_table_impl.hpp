@@ -101,11 +101,12 @@ LOCKSTEP_DECL void session_table::renew_all(std::uint64_t time_ns) {
   for (auto& [id, renewed] : sessions_) renewed.used_ns = std::max(time_ns_, time_ns);
 }
 
-LOCKSTEP_DECL std::uint64_t session_table::usable_until(const keep_session_alive& kept, std::uint64_t used_ns) const {
-  const auto owner = sessions_.find(kept.session);
+LOCKSTEP_DECL std::uint64_t session_table::usable_until(const keep_session_alive& request,
+                                                        std::uint64_t used_ns) const {
+  const auto owner = sessions_.find(request.session);
   if (!has_own_limits_ || owner == sessions_.end()) return 0;
   const session& its = owner->second;
-  if (its.used < lost_before_ || detail::are_of_two_clients(its.acknowledged, kept.acknowledged)) return 0;
+  if (its.used < lost_before_ || detail::are_of_two_clients(its.acknowledged, request.acknowledged)) return 0;
   return std::max(expiry_of(its), used_ns + its.own.expiry_ns);  // an overflow only gives an earlier time
 }
 
@@ -153,17 +154,17 @@ LOCKSTEP_DECL void session_table::keep_response(const session_command& command, 
   if (answer.size() <= limits_of(owner).max_response_bytes) kept.emplace(as_text(answer));
 }
 
-LOCKSTEP_DECL session_status session_table::keep_alive(const keep_session_alive& kept) {
-  return use(kept.session, kept.acknowledged) ? session_status::done : session_status::unknown_session;
+LOCKSTEP_DECL session_status session_table::keep_alive(const keep_session_alive& request) {
+  return use(request.session, request.acknowledged) ? session_status::done : session_status::unknown_session;
 }
 
-LOCKSTEP_DECL session_status session_table::close(const close_session& closed) {
-  const auto found = sessions_.find(closed.session);
+LOCKSTEP_DECL session_status session_table::close(const close_session& request) {
+  const auto found = sessions_.find(request.session);
   if (found == sessions_.end()) return session_status::unknown_session;
   by_use_.erase(found->second.used);
-  by_expiry_.erase({found->second.filed_ns, closed.session});
+  by_expiry_.erase({found->second.filed_ns, request.session});
   sessions_.erase(found);
-  note_end(closed.session);
+  note_end(request.session);
   return session_status::done;
 }
 
@@ -200,16 +201,17 @@ inline constexpr std::uint8_t session_table_version_with_history = 3;
 inline constexpr std::uint8_t session_table_version_with_grace = 4;
 }  // namespace detail
 
-LOCKSTEP_DECL void session_table::encode(byte_buffer& to, responses_are responses) const {
-  session_id after = encode_piece(to, responses, 0);
-  while (after != 0) after = encode_piece(to, responses, after);
+LOCKSTEP_DECL void session_table::encode(byte_buffer& buffer, responses_are responses) const {
+  session_id after = encode_piece(buffer, responses, 0);
+  while (after != 0) after = encode_piece(buffer, responses, after);
 }
 
-LOCKSTEP_DECL session_id session_table::encode_piece(byte_buffer& to, responses_are responses, session_id after) const {
-  const std::size_t piece_end = to.size() + (std::size_t{64} << 10);
-  field_writer fields(to);
+LOCKSTEP_DECL session_id session_table::encode_piece(byte_buffer& buffer, responses_are responses,
+                                                     session_id resume_id) const {
+  const std::size_t piece_end = buffer.size() + (std::size_t{64} << 10);
+  field_writer fields(buffer);
   const auto count = static_cast<std::uint32_t>(sessions_.size());
-  if (has_own_limits_ && after == 0) {
+  if (has_own_limits_ && resume_id == 0) {
     fields.number(grace_term_   ? detail::session_table_version_with_grace
                   : group_ != 0 ? detail::session_table_version_with_history
                                 : detail::session_table_version_with_own_limits);
@@ -219,9 +221,10 @@ LOCKSTEP_DECL session_id session_table::encode_piece(byte_buffer& to, responses_
     fields.number(count);
   }
   if (has_own_limits_) {
-    for (auto each = after == 0 ? sessions_.begin() : sessions_.upper_bound(after); each != sessions_.end(); ++each) {
+    for (auto each = resume_id == 0 ? sessions_.begin() : sessions_.upper_bound(resume_id); each != sessions_.end();
+         ++each) {
       write_session(fields, each->first, responses);
-      if (to.size() >= piece_end && each->first != 0) return each->first;
+      if (buffer.size() >= piece_end && each->first != 0) return each->first;
     }
     return 0;
   }

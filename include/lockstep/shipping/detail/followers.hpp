@@ -126,7 +126,7 @@ class followers {
 
   [[nodiscard]] std::size_t count() const noexcept { return connected_.size(); }
   [[nodiscard]] bool is_connected(const std::string& name) const { return connected_.contains(name); }
-  /// Calls `visit(name, is_connected, acked)` for the connected followers, and for the rivals that have left.
+  /// Calls `visit(name, is_connected, acked)` for the connected followers, and for the known members that have left.
   template <class Visit>
   void for_each(Visit visit) const {
     for (const auto& [name, acked] : absent_) visit(name, false, acked);

@@ -108,13 +108,14 @@ channel_options basic_member<Env>::hello() const {
 }
 
 template <environment Env>
-void basic_member<Env>::serve_on(basic_server<Env>& by) {
+void basic_member<Env>::serve_on(basic_server<Env>& port) {
   using lockstep::detail::serve_members;
   const std::size_t members = options_.members.size();
-  serve_members(by, detail::follow_purpose, members, [this](basic_channel<Env>& from) { return serve_follower(from); });
-  serve_members(by, detail::copies_purpose, members, [this](basic_channel<Env>& to) { return serve_copies(to); });
-  serve_members(by, peers_purpose, members, node_.service());
-  machine_.serve_on(by);
+  serve_members(port, detail::follow_purpose, members,
+                [this](basic_channel<Env>& from) { return serve_follower(from); });
+  serve_members(port, detail::copies_purpose, members, [this](basic_channel<Env>& to) { return serve_copies(to); });
+  serve_members(port, peers_purpose, members, node_.service());
+  machine_.serve_on(port);
 }
 
 template <environment Env>

@@ -51,15 +51,15 @@ std::string basic_node<Env>::other_guarantee(const summary& other) const {
 // --- answering
 
 template <environment Env>
-awaitable<summary> basic_node<Env>::answer(question asked, std::string seen_at) {
+awaitable<summary> basic_node<Env>::answer(question request, std::string seen_at) {
   if (is_closed_) throw error(fault::unavailable, options_.name + " is stopping");
-  summary& other = asked.from;
-  asked.wanted.address = other.address = detail::reachable_address(other.address, seen_at);
+  summary& other = request.from;
+  request.wanted.address = other.address = detail::reachable_address(other.address, seen_at);
   summary own = own_summary();
   note_stranger(other);
   if (other.instance == instance_ || !own.may_share_database(other)) co_return own;
-  if (asked.wanted.epoch != 0) {
-    co_await promise(asked.wanted);
+  if (request.wanted.epoch != 0) {
+    co_await promise(request.wanted);
   } else {
     if (other.is == phase::following) co_await comparison_within(options_.request_timeout / 4);
     const bool must_store = note_meeting(other);

@@ -7,18 +7,18 @@
 namespace lockstep::shipping {
 
 template <environment Env>
-basic_node<Env>::basic_node(Env& env, node_options options, state& data, basic_program<Env>& around)
+basic_node<Env>::basic_node(Env& env, node_options options, state& data, basic_program<Env>& application)
     : env_(env),
       options_(std::move(options)),
       state_(data),
-      program_(around),
-      store_(env, options_, data, around),
+      program_(application),
+      store_(env, options_, data, application),
       role_(env, options_.directory),
-      peers_(env, options_, role_, around),
-      followers_(env, options_, store_, around),
+      peers_(env, options_, role_, application),
+      followers_(env, options_, store_, application),
       role_changed_(env),
       tasks_(env.get_executor()) {
-  around.patience_ = options_.request_timeout;
+  application.patience_ = options_.request_timeout;
   store_.on_applied = [this](index_t last) {
     intake_.on_applied(last);
     if (following_) following_->on_applied(last, store_.progressed_at());
@@ -31,12 +31,12 @@ basic_node<Env>::basic_node(Env& env, node_options options, state& data, basic_p
 }
 
 template <environment Env>
-awaitable<void> basic_node<Env>::open(mend_options<Env> mending) {
-  mending.names = {"snapshot", "log"};
-  mending.on_damage = [this](const std::string& text) { program_.report({about::own_trouble, true, text}); };
+awaitable<void> basic_node<Env>::open(mend_options<Env> repair_options) {
+  repair_options.names = {"snapshot", "log"};
+  repair_options.on_damage = [this](const std::string& text) { program_.report({about::own_trouble, true, text}); };
   const open_attempt attempt = [this] { return store_.try_open(); };
   const auto steps = [&]() -> awaitable<void> {
-    const std::uint64_t repairs = co_await open_or_mend(env_, mending, attempt);
+    const std::uint64_t repairs = co_await open_or_mend(env_, repair_options, attempt);
     repairs_ = repairs;
     following_.emplace(env_, options_, store_, state_, program_, static_cast<source_checks&>(*this));
     co_await take_role();

@@ -133,23 +133,23 @@ awaitable<void> basic_node<Env>::acknowledged(position at, std::size_t bytes, ti
 }
 
 template <environment Env>
-awaitable<void> basic_node<Env>::admit(std::string name, claim theirs) {
+awaitable<void> basic_node<Env>::admit(std::string name, claim follower_claim) {
   co_await comparison();
-  const standing follower{theirs, false};
-  if (theirs.leader != name) (void)co_await meet(follower);
+  const standing follower{follower_claim, false};
+  if (follower_claim.leader != name) (void)co_await meet(follower);
   const bool is_successor = supplies_ && name == core_.promised().leader;
-  if (!ships() || (!is_successor && (!is(phase::leading) || theirs.outranks(latest())))) throw not_leader();
+  if (!ships() || (!is_successor && (!is(phase::leading) || follower_claim.outranks(latest())))) throw not_leader();
   if (name == options_.name) throw error(fault::invalid, "the follower has the leader's id");
-  if (theirs.database != 0 && theirs.database != latest().database) {
+  if (follower_claim.database != 0 && follower_claim.database != latest().database) {
     throw error(fault::other_history, options_.name + " has another database, or has lost its data; promote the " +
                                           "follower, or give it an empty directory");
   }
 }
 
 template <environment Env>
-awaitable<void> basic_node<Env>::serve(std::string name, basic_channel<Env>& to) {
+awaitable<void> basic_node<Env>::serve(std::string name, basic_channel<Env>& connection) {
   if (!ships()) co_return;
-  co_await followers_.serve(std::move(name), to);
+  co_await followers_.serve(std::move(name), connection);
   loyal_.clear();
   update_intake();
 }

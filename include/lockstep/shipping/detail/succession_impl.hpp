@@ -7,29 +7,30 @@ namespace lockstep::shipping {
 
 // --- any member
 
-inline bool succession::may_promise(const summary& own, const claim& wanted) {
-  if (own.latest().database != 0 && own.latest().database != wanted.database) return false;
-  return wanted.epoch > own.highest().epoch || (wanted.is(own.promised) && wanted.epoch > own.latest().epoch);
+inline bool succession::may_promise(const summary& self, const claim& candidate) {
+  if (self.latest().database != 0 && self.latest().database != candidate.database) return false;
+  return candidate.epoch > self.highest().epoch ||
+         (candidate.is(self.promised) && candidate.epoch > self.latest().epoch);
 }
 
-inline bool succession::promise(const summary& own, const claim& wanted) {
-  if (!may_promise(own, wanted)) return false;
-  promised_ = wanted;
-  if (phase_ != phase::fencing || !wanted.is(bid_)) enter({step::to::follow});
+inline bool succession::promise(const summary& self, const claim& candidate) {
+  if (!may_promise(self, candidate)) return false;
+  promised_ = candidate;
+  if (phase_ != phase::fencing || !candidate.is(bid_)) enter({step::to::follow});
   return true;
 }
 
-inline bool succession::may_follow(const summary& own, const claim& leader) {
+inline bool succession::may_follow(const summary& self, const claim& leader) {
   const auto allows = [&leader](const claim& known) {
     return known.database != leader.database || known.epoch < leader.epoch || known.is(leader);
   };
-  const bool is_judged = own.rule == lost_writes::judged || own.rule == lost_writes::unwanted;
-  return allows(own.promised) && (is_judged || allows(own.latest()));
+  const bool is_judged = self.rule == lost_writes::judged || self.rule == lost_writes::unwanted;
+  return allows(self.promised) && (is_judged || allows(self.latest()));
 }
 
-inline bool succession::may_rewind(const summary& own, const claim& source, index_t shared) {
-  if (own.rule != lost_writes::kept || own.log.last_write.index <= shared) return true;
-  return source.epoch > own.log.last_write.epoch;
+inline bool succession::may_rewind(const summary& self, const claim& source, index_t shared) {
+  if (self.rule != lost_writes::kept || self.log.last_write.index <= shared) return true;
+  return source.epoch > self.log.last_write.epoch;
 }
 
 // --- comparing two logs. A fork is known only between this node and another.
@@ -48,8 +49,8 @@ inline bool succession::diverge(const summary& own, const summary& one, const su
   return !are_merged && lacks_writes(own, one, other) && lacks_writes(own, other, one);
 }
 
-inline bool succession::conflict(const summary& own, const summary& one, const summary& other) const {
-  return reign(one.log.last_write.epoch) == reign(other.log.last_write.epoch) && diverge(own, one, other);
+inline bool succession::conflict(const summary& self, const summary& first, const summary& other) const {
+  return reign(first.log.last_write.epoch) == reign(other.log.last_write.epoch) && diverge(self, first, other);
 }
 
 // Also: one of them has returned with a later epoch, and waits because the other has gone on.
@@ -124,24 +125,24 @@ inline bool succession::has_stepped_down_in_vain(const summary& own, const summa
          own.latest().outranks(gave_way_to_);
 }
 
-inline step succession::met(const summary& own, const summary& other) {
+inline step succession::met(const summary& self, const summary& other) {
   using to = step::to;
   // The summary by which the other leader has stopped may be newer than any that this one has seen of it.
-  const bool is_stopped_rival = other.is == phase::waiting && other.name != own.name &&
-                                other.log.last_write.epoch == own.latest().epoch &&
-                                own.log.last_write.epoch == own.latest().epoch;
-  if (phase_ == phase::leading && is_stopped_rival && conflict(own, own, other)) {
+  const bool is_stopped_rival = other.is == phase::waiting && other.name != self.name &&
+                                other.log.last_write.epoch == self.latest().epoch &&
+                                self.log.last_write.epoch == self.latest().epoch;
+  if (phase_ == phase::leading && is_stopped_rival && conflict(self, self, other)) {
     return enter({to::refuse, obstacle::conflict, &other});
   }
   if (other.is_returning() || other.is_candidate()) return {};  // that node decides
-  if (phase_ == phase::following) return has_stepped_down_in_vain(own, other) ? enter({to::compare}) : step();
+  if (phase_ == phase::following) return has_stepped_down_in_vain(self, other) ? enter({to::compare}) : step();
   if (phase_ != phase::leading) return {};
-  const bool has_lost_records = other.has_forked && other.log.last_write.epoch == own.latest().epoch;
-  if ((other.leads() || (has_lost_records && other.rule == lost_writes::kept)) && conflict(own, own, other)) {
+  const bool has_lost_records = other.has_forked && other.log.last_write.epoch == self.latest().epoch;
+  if ((other.leads() || (has_lost_records && other.rule == lost_writes::kept)) && conflict(self, self, other)) {
     return enter({to::refuse, obstacle::conflict, &other});
   }
-  if (other.leads() ? !prevails(own, other) : knows_successor(own, other)) return enter({to::follow, {}, &other});
-  return !other.leads() && needs_new_epoch(own, other) ? enter({to::compare}) : step();
+  if (other.leads() ? !prevails(self, other) : knows_successor(self, other)) return enter({to::follow, {}, &other});
+  return !other.leads() && needs_new_epoch(self, other) ? enter({to::compare}) : step();
 }
 
 inline step succession::compare_with(const summary& own, const summary& other) const {
@@ -162,32 +163,32 @@ inline step succession::compare_with(const summary& own, const summary& other) c
   return {needs_new_epoch(own, other) ? to::fence : to::lead};
 }
 
-inline step succession::compared(const summary& own, answers others) {
+inline step succession::compared(const summary& self, answers others) {
   using to = step::to;
   if (phase_ != phase::comparing && phase_ != phase::waiting) return {};
-  const bool has_epoch = own.leader.owns_latest && own.promised.epoch <= own.latest().epoch;
+  const bool has_epoch = self.leader.owns_latest && self.promised.epoch <= self.latest().epoch;
   step result{has_epoch ? to::lead : to::fence};
   for (const summary& each : others) {
-    const step found = compare_with(own, each);
+    const step found = compare_with(self, each);
     if (found.next == to::follow) return enter(found);
     if (found.next != to::lead && result.next != to::refuse) result = found;
   }
   if (result.next != to::fence) return enter(result);
   const auto has_promise = [this](const summary& each) { return each.name == promised_.leader; };
-  if (!has_epoch && !has_promise(own) && std::none_of(others.begin(), others.end(), has_promise)) {
-    return enter({to::follow, {}, &own});
+  if (!has_epoch && !has_promise(self) && std::none_of(others.begin(), others.end(), has_promise)) {
+    return enter({to::follow, {}, &self});
   }
   for (const summary& each : others) {
     const auto leads_it = [&each](const summary& one) { return one.instance == each.leader_instance; };
     const bool is_led_elsewhere =
-        each.has_leader && !leads_it(own) && std::none_of(others.begin(), others.end(), leads_it);
+        each.has_leader && !leads_it(self) && std::none_of(others.begin(), others.end(), leads_it);
     if (is_led_elsewhere) return enter({to::refuse, obstacle::other_leader, &each});
   }
-  result = prospects(own, others, false);
-  if (result.next == to::fence) return stand(own, others, false);
-  const auto shows_miscount = [&](const summary& each) { return has_miscounted(own, each); };
+  result = prospects(self, others, false);
+  if (result.next == to::fence) return stand(self, others, false);
+  const auto shows_miscount = [&](const summary& each) { return has_miscounted(self, each); };
   if (std::any_of(others.begin(), others.end(), shows_miscount)) return enter(result);
-  return enter(has_epoch && &best_of(own, others, false) == &own ? step{to::lead} : result);
+  return enter(has_epoch && &best_of(self, others, false) == &self ? step{to::lead} : result);
 }
 
 inline step succession::enter(step next) {
@@ -239,8 +240,8 @@ inline step succession::count(const summary& own, answers others) const {
   return made;
 }
 
-inline bool succession::suffice(const summary& own, answers others) const {
-  const step found = count(own, others);
+inline bool succession::suffice(const summary& self, answers others) const {
+  const step found = count(self, others);
   return options_.has_fixed_members && found.needed != 0 && found.counted >= found.needed;
 }
 
@@ -263,24 +264,24 @@ inline step succession::find_conflict(const summary& own, answers others) const 
   return {step::to::fence};
 }
 
-inline step succession::prospects(const summary& own, answers others, bool forces) const {
-  if (best_of(own, others, forces).latest().database == 0) return {step::to::refuse, obstacle::no_copy};
+inline step succession::prospects(const summary& self, answers others, bool forces) const {
+  if (best_of(self, others, forces).latest().database == 0) return {step::to::refuse, obstacle::no_copy};
   if (forces) return {step::to::fence};
   for (const summary& each : others) {
     if (each.is_candidate()) return {step::to::refuse, obstacle::other_candidate, &each};
-    if (options_.has_fixed_members && each.log.is_filled && each.min_followers != own.min_followers) {
+    if (options_.has_fixed_members && each.log.is_filled && each.min_followers != self.min_followers) {
       return {step::to::refuse, obstacle::other_guarantee, &each};
     }
   }
-  const step counted = count(own, others);
-  return counted.next == step::to::refuse ? counted : find_conflict(own, others);
+  const step counted = count(self, others);
+  return counted.next == step::to::refuse ? counted : find_conflict(self, others);
 }
 
-inline step succession::surveyed(const summary& own, answers others, bool forces) {
-  const step found = prospects(own, others, forces);
+inline step succession::surveyed(const summary& self, answers others, bool forces) {
+  const step found = prospects(self, others, forces);
   if (found.next != step::to::fence) return found;
   mandate_ = others.empty() ? mandate::alone : mandate::backed;
-  return stand(own, others, forces);
+  return stand(self, others, forces);
 }
 
 inline step succession::stand(const summary& own, answers others, bool forces) {
@@ -295,11 +296,11 @@ inline step succession::stand(const summary& own, answers others, bool forces) {
   return {step::to::fence};
 }
 
-inline bool succession::may_go_on(const summary& own, const summary& first, answers given) const {
-  if (!given.empty() && given[0].highest().epoch >= bid_.epoch) return given[0].highest().is(bid_);
+inline bool succession::may_go_on(const summary& self, const summary& first, answers replies) const {
+  if (!replies.empty() && replies[0].highest().epoch >= bid_.epoch) return replies[0].highest().is(bid_);
   std::vector<summary> rest(surveyed_.begin(), surveyed_.end() - 1);
   std::erase_if(rest, [&first](const summary& each) { return each.address == first.address; });
-  return !first.leads() || forces_ || suffice(own, rest);
+  return !first.leads() || forces_ || suffice(self, rest);
 }
 
 inline step succession::check_promises(const summary& own, answers others) {
@@ -335,27 +336,27 @@ inline step succession::check_promises(const summary& own, answers others) {
   return forces_ ? step{step::to::fence} : count(own, given);
 }
 
-inline step succession::fenced(const summary& own, answers others) {
+inline step succession::fenced(const summary& self, answers others) {
   step found{step::to::fence};
-  if (phase_ == phase::fencing) found = check_promises(own, others);
-  const bool still_stands = own.is_candidate() && own.highest().is(bid_);
+  if (phase_ == phase::fencing) found = check_promises(self, others);
+  const bool still_stands = self.is_candidate() && self.highest().is(bid_);
   if (!still_stands && found.why != obstacle::not_fenced) found = {step::to::refuse, obstacle::other_candidate};
-  if (found.next == step::to::fence && !forces_) found = find_conflict(own, others);
+  if (found.next == step::to::fence && !forces_) found = find_conflict(self, others);
   if (found.next == step::to::refuse) {
     abandon();
     return found;
   }
   phase_ = phase::fetching;
-  const summary* best = &own;
+  const summary* best = &self;
   for (const summary& each : others) {
     const auto is_overruled = [&](const summary& then) {
       return forces_ && then.address == each.address && is_disputed(surveyed_.back(), surveyed_.back(), then);
     };
     if (!each.promised.is(bid_) || std::any_of(surveyed_.begin(), surveyed_.end(), is_overruled)) continue;
-    if (is_better(own, each, *best)) best = &each;
+    if (is_better(self, each, *best)) best = &each;
   }
-  if (best != &own) return {step::to::fetch, {}, best};
-  if (own.latest().database != 0) return {step::to::begin};
+  if (best != &self) return {step::to::fetch, {}, best};
+  if (self.latest().database != 0) return {step::to::begin};
   abandon();
   return {step::to::refuse, obstacle::no_copy};
 }

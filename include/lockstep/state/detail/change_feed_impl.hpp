@@ -66,13 +66,13 @@ LOCKSTEP_DECL std::shared_ptr<const change_batch> change_feed::decoded(const kep
   return last_decoded_ = made;
 }
 
-LOCKSTEP_DECL change_reader::change_reader(change_feed& of, std::string topic, index_t after,
+LOCKSTEP_DECL change_reader::change_reader(change_feed& feed, std::string topic, index_t last_seen,
                                            std::function<void()> on_readable)
-    : of_(of),
+    : of_(feed),
       on_readable_(std::move(on_readable)),
-      after_(after),
-      readers_(of.readers_),
-      place_(of.readers_->emplace(std::move(topic), this)) {}
+      after_(last_seen),
+      readers_(feed.readers_),
+      place_(feed.readers_->emplace(std::move(topic), this)) {}
 
 LOCKSTEP_DECL change_reader::~change_reader() { readers_->erase(place_); }
 

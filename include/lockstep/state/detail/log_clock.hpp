@@ -50,7 +50,7 @@ class log_clock {
     may_jump_to_calendar_ = false;
   }
   void truncate_after(index_t index) noexcept { last_command_ = std::min(last_command_, index); }
-  /// Takes a reading for this log up to `index`. An outdated one is still better than the calendar.
+  /// Takes a reading for this log up to `index`. An outdated one is still better than the wall clock.
   void advance(index_t index, std::uint64_t time_ns) {
     const time_point now = env_.now();
     if (index < last_command_ && read(now) != 0) return;

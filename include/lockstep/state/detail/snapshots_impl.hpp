@@ -304,18 +304,18 @@ awaitable<void> basic_snapshots<Env>::copy_state_to(std::string directory) {
 // --- following another history
 
 template <environment Env>
-awaitable<void> basic_snapshots<Env>::install_if_accepted(position upto, std::function<void(bytes_view)> accept) {
+awaitable<void> basic_snapshots<Env>::install_if_accepted(position last, std::function<void(bytes_view)> check) {
   arriving_.forget_progress();
   co_await arriving_.file().flush();
   const mapped file = map_file(env_, path_ + ".arriving");
   const std::optional<position> found = co_await inspect(file, true);
-  if (found != upto) throw system_error(errc::corrupt, "the snapshot that was received");
-  if (accept) accept(state_in(file->bytes()));
+  if (found != last) throw system_error(errc::corrupt, "the snapshot that was received");
+  if (check) check(state_in(file->bytes()));
   co_await wait_for_lock();
   const gate::holder locked(lock_);
   first_failure failure;
-  co_await failure.of(uncancellable(publish(arriving_.file(), upto)));
-  has_failed_ = failure.has_failed() && at_ == upto;
+  co_await failure.of(uncancellable(publish(arriving_.file(), last)));
+  has_failed_ = failure.has_failed() && at_ == last;
   failure.rethrow();
 }
 

@@ -76,7 +76,7 @@ void core<Log>::on_vote_request(const message& in) {
   if (hears_leader() && !in.transfer) return reject_vote(in);  // dissertation, 4.2.3
   if (!can_still_vote_for(in)) return reject_vote(in);         // paper, 5.2
   if (!is_up_to_date(in.at)) return reject_vote(in);           // paper, 5.4.1
-  if (is_refilling()) return reject_vote(in);                  // design: C6
+  if (is_refilling()) return reject_vote(in);                  // it may have lost records that it acknowledged
   grant_vote(in);
 }
 
@@ -204,11 +204,11 @@ bool core<Log>::hears_quorum() {
 }
 
 template <core_log Log>
-const effects& core<Log>::resign(std::string why) {
+const effects& core<Log>::resign(std::string reason) {
   begin(now_);
   while (configurations_.size() > 1 && members_index() > last_index_) configurations_.pop_back();
   if (group_.index > last_index_) group_ = {};
-  if (as_leader()) become_follower(hard_.term, 0, std::move(why));
+  if (as_leader()) become_follower(hard_.term, 0, std::move(reason));
   return done();
 }
 

@@ -58,21 +58,21 @@ void core<Log>::tick_election() {
 }
 
 template <core_log Log>
-const effects& core<Log>::receive(const message& in, instant now) {
+const effects& core<Log>::receive(const message& incoming, instant now) {
   begin(now);
-  if (in.type != message_type::heartbeat_response) wake();
-  if (!accept_term(in)) return done();
-  switch (in.type) {
-    case message_type::vote_request: on_vote_request(in); break;
-    case message_type::vote_response: on_vote_response(in); break;
-    case message_type::append: on_append(in); break;
-    case message_type::append_response: on_append_response(in); break;
-    case message_type::heartbeat: on_heartbeat(in); break;
-    case message_type::heartbeat_response: on_heartbeat_response(in); break;
-    case message_type::read_request: on_read_request(in); break;
-    case message_type::read_response: on_read_response(in); break;
-    case message_type::timeout_now: on_timeout_now(in); break;
-    case message_type::snapshot_offer: on_snapshot_offer(in); break;
+  if (incoming.type != message_type::heartbeat_response) wake();
+  if (!accept_term(incoming)) return done();
+  switch (incoming.type) {
+    case message_type::vote_request: on_vote_request(incoming); break;
+    case message_type::vote_response: on_vote_response(incoming); break;
+    case message_type::append: on_append(incoming); break;
+    case message_type::append_response: on_append_response(incoming); break;
+    case message_type::heartbeat: on_heartbeat(incoming); break;
+    case message_type::heartbeat_response: on_heartbeat_response(incoming); break;
+    case message_type::read_request: on_read_request(incoming); break;
+    case message_type::read_response: on_read_response(incoming); break;
+    case message_type::timeout_now: on_timeout_now(incoming); break;
+    case message_type::snapshot_offer: on_snapshot_offer(incoming); break;
   }
   return done();
 }
@@ -129,11 +129,11 @@ const effects& core<Log>::refused_by(node_id other, instant now) {
 }
 
 template <core_log Log>
-void core<Log>::note_transfer(node_id other, instant at) {
+void core<Log>::note_transfer(node_id other, instant moment) {
   if (peer* const follower = find_peer(other)) {
-    follower->heard = std::max(follower->heard, at);
-  } else if (leader() == other && heard_leader_ && at > *heard_leader_) {
-    election_deadline_ += at - std::exchange(*heard_leader_, at);
+    follower->heard = std::max(follower->heard, moment);
+  } else if (leader() == other && heard_leader_ && moment > *heard_leader_) {
+    election_deadline_ += moment - std::exchange(*heard_leader_, moment);
   }
 }
 

@@ -12,11 +12,11 @@ namespace lockstep::raft {
 // --- the leader
 
 template <core_log Log>
-const effects& core<Log>::change_members(const change_list& changes, error_code& ec, change_error& why) {
+const effects& core<Log>::change_members(const change_list& changes, error_code& ec, change_error& reason) {
   begin(now_);
-  if (!may_change_members(ec, why)) return done();
+  if (!may_change_members(ec, reason)) return done();
   change_result changed = apply(members(), changes);
-  why = changed.error;
+  reason = changed.error;
   if (changed && changed.config.witnesses.contains(options_.id))
     ec = errc::wrong_node;
   else if (changed)
@@ -25,11 +25,11 @@ const effects& core<Log>::change_members(const change_list& changes, error_code&
 }
 
 template <core_log Log>
-const effects& core<Log>::leave_joint(error_code& ec, change_error& why) {
+const effects& core<Log>::leave_joint(error_code& ec, change_error& reason) {
   begin(now_);
-  if (!may_change_members(ec, why)) return done();
+  if (!may_change_members(ec, reason)) return done();
   change_result changed = raft::leave_joint(members());
-  why = changed.error;
+  reason = changed.error;
   if (changed) append_configuration(std::move(changed.config));
   return done();
 }

@@ -52,13 +52,13 @@ void core<Log>::append_as_leader(record_kind kind, bytes_view payload) {
 // --- the leader ships
 
 template <core_log Log>
-append_plan core<Log>::next_append(node_id to) {
+append_plan core<Log>::next_append(node_id peer_id) {
   append_plan plan;
-  const peer* const target = find_peer(to);
+  const peer* const target = find_peer(peer_id);
   if (!target || target->progress.is_paused()) return plan;
   plan.next = target->progress.next();
   plan.commit = commit_;
-  const bool is_witness = members().witnesses.contains(to);
+  const bool is_witness = members().witnesses.contains(peer_id);
   plan.last = is_witness ? durable_at_full_voters() : last_index_;
   plan.payloads = !is_witness || needs_payloads(*target);
   if (plan.next <= position(log_.base()).index) {
@@ -73,8 +73,8 @@ append_plan core<Log>::next_append(node_id to) {
 }
 
 template <core_log Log>
-void core<Log>::sent(node_id to, index_t last, std::uint64_t bytes, const append_plan& plan) {
-  peer* const target = find_peer(to);
+void core<Log>::sent(node_id peer_id, index_t last, std::uint64_t bytes, const append_plan& plan) {
+  peer* const target = find_peer(peer_id);
   if (!target) return;
   target->progress.on_sent(last, bytes);
   target->commit_sent = std::max(target->commit_sent, plan.commit);

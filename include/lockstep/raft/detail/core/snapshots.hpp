@@ -11,13 +11,13 @@ namespace lockstep::raft {
 // --- the leader
 
 template <core_log Log>
-void core<Log>::snapshot_sent(node_id to, index_t index) {
-  if (peer* const target = find_peer(to)) target->progress.become_snapshot(index);
+void core<Log>::snapshot_sent(node_id peer_id, index_t index) {
+  if (peer* const target = find_peer(peer_id)) target->progress.become_snapshot(index);
 }
 
 template <core_log Log>
-void core<Log>::snapshot_failed(node_id to) {
-  if (peer* const target = find_peer(to)) target->progress.abort_snapshot();
+void core<Log>::snapshot_failed(node_id peer_id) {
+  if (peer* const target = find_peer(peer_id)) target->progress.abort_snapshot();
 }
 
 // --- the follower
@@ -36,27 +36,27 @@ void core<Log>::on_snapshot_offer(const message& in) {
 }
 
 template <core_log Log>
-bool core<Log>::needs_snapshot(const position& at) {
+bool core<Log>::needs_snapshot(const position& last) {
   refresh_log_end();
-  if (at.index <= commit_) return false;
-  return at.index > last_index_ || term_at(at.index) != at.epoch;
+  if (last.index <= commit_) return false;
+  return last.index > last_index_ || term_at(last.index) != last.epoch;
 }
 
 template <core_log Log>
-const effects& core<Log>::installed(const position& at, configuration config, instant now, group_id group) {
+const effects& core<Log>::installed(const position& last, configuration config, instant now, group_id group) {
   begin(now);
   if (group != 0)
-    group_ = {at.index, group};
+    group_ = {last.index, group};
   else if (!group_is_certain())
     group_ = {};
-  assert(at.index > commit_ && at.index >= matched_ && at.index == last_index_);
+  assert(last.index > commit_ && last.index >= matched_ && last.index == last_index_);
   // The campaign was based on the old log and configuration.
   if (std::holds_alternative<campaigning>(state_)) become_follower(hard_.term, 0, "it was given a snapshot");
-  durable_ = commit_ = at.index;
+  durable_ = commit_ = last.index;
   matched_ = std::max(matched_, commit_);
   known_commit_ = std::max(known_commit_, commit_);
   configurations_.clear();
-  configurations_.push_back({at.index, std::move(config)});
+  configurations_.push_back({last.index, std::move(config)});
   if (leader() != 0) acknowledge(leader());
   return done();
 }

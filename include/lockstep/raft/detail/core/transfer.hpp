@@ -6,17 +6,17 @@
 namespace lockstep::raft {
 
 template <core_log Log>
-const effects& core<Log>::transfer(node_id to, instant now, error_code& ec) {
+const effects& core<Log>::transfer(node_id peer_id, instant now, error_code& ec) {
   begin(now);
   ec.clear();
   wake();
   leading* const lead = as_leader();
   if (!lead) {
     ec = errc::not_leader;
-  } else if (!members().voters.contains(to) || members().witnesses.contains(to)) {
+  } else if (!members().voters.contains(peer_id) || members().witnesses.contains(peer_id)) {
     ec = errc::wrong_node;
-  } else if (peer* const target = find_peer(to)) {
-    lead->transfer_to = to;
+  } else if (peer* const target = find_peer(peer_id)) {
+    lead->transfer_to = peer_id;
     lead->transfer_until = now_ + options_.election_timeout;
     send_timeout_now_if_ready(*target);
   }

@@ -8,10 +8,10 @@ namespace lockstep::raft {
 // --- opening
 
 template <environment Env>
-basic_host_base<Env>::basic_host_base(Env& env, host_options options, typename hosted::factory make)
+basic_host_base<Env>::basic_host_base(Env& env, host_options options, typename hosted::factory factory)
     : env_(env),
       options_(std::move(options)),
-      make_(std::move(make)),
+      make_(std::move(factory)),
       failures_(std::make_shared<lockstep::detail::mailbox<std::exception_ptr>>(env.get_executor(),
                                                                                 [this](const std::exception_ptr& why) {
                                                                                   if (!failure_) failure_ = why;
@@ -59,10 +59,10 @@ mux::multiplexer_options basic_host_base<Env>::connection_options() {
 }
 
 template <environment Env>
-void basic_host_base<Env>::serve_on(basic_server<Env>& by) {
+void basic_host_base<Env>::serve_on(basic_server<Env>& port) {
   constexpr std::size_t spare = 8;  // for later machines, and for connections that are being replaced
-  by.on(options_.purpose, [this](basic_channel<Env>& from) { return connections_->serve(from); });
-  by.reserve(options_.purpose, options_.machines.size() + spare);
+  port.on(options_.purpose, [this](basic_channel<Env>& from) { return connections_->serve(from); });
+  port.reserve(options_.purpose, options_.machines.size() + spare);
 }
 
 // --- running
@@ -101,10 +101,10 @@ awaitable<outcome> basic_host_base<Env>::propose(group_number group, bytes_view 
 
 template <environment Env>
 awaitable<error_code> basic_host_base<Env>::with_hosted(group_number group,
-                                                        typename detail::host_thread<Env>::work use) {
+                                                        typename detail::host_thread<Env>::work work) {
   const gate::holder inside(callers_);
   detail::host_thread<Env>& on = thread_of(group);
-  co_return co_await run_on(on.executor(), on.with(group, use));
+  co_return co_await run_on(on.executor(), on.with(group, work));
 }
 
 template <environment Env>

@@ -35,7 +35,7 @@ class known_groups {
     if (ec) throw system_error(ec, "cannot remove " + path_of(number));
   }
 
-  /// If the group is known and its folder is missing or empty, makes a folder that waits for a refill.
+  /// If the group is known and its folder is missing or empty, makes a folder that waits for a repair.
   /// @throws refill_begun in that case; corrupt if this machine is the only founder; the file system's error.
   awaitable<void> check(group_number number, node_options of) {
     if (!contains(number) || !is_lost(of.directory)) co_return;

@@ -9,13 +9,14 @@
 namespace lockstep::raft {
 
 template <environment Env>
-void basic_host_base<Env>::serve_operators(rpc_service& on, operator_options options) {
+void basic_host_base<Env>::serve_operators(rpc_service& methods, operator_options options) {
   if (!options.objection) options.operators.warn_if_open(env_);
   const auto rules = std::make_shared<const operator_options>(std::move(options));
-  on.on(operator_method,
-        [this, rules](const rpc_request& in, rpc_reply& out) { return answer_operator(*rules, in, out); });
-  on.on_stream(operator_backup_method,
-               [this, rules](const rpc_request& in, rpc_item_writer& out) { return send_backup(*rules, in, out); });
+  methods.on(operator_method,
+             [this, rules](const rpc_request& in, rpc_reply& out) { return answer_operator(*rules, in, out); });
+  methods.on_stream(operator_backup_method, [this, rules](const rpc_request& in, rpc_item_writer& out) {
+    return send_backup(*rules, in, out);
+  });
 }
 
 template <environment Env>

@@ -121,30 +121,31 @@ awaitable<error_code> basic_node_base<Env>::check_state(duration limit) {
 // --- leadership
 
 template <environment Env>
-awaitable<error_code> basic_node_base<Env>::transfer(node_id to) {
+awaitable<error_code> basic_node_base<Env>::transfer(node_id peer_id) {
   const gate::holder inside(node_.driver().callers());
   co_await node_.wait_while_busy();
   if (node_.stopped()) co_return errc::closed;
   error_code refused;
-  node_.driver().step([&]() -> const effects& { return node_.core_for_step().transfer(to, node_.now(), refused); });
+  node_.driver().step(
+      [&]() -> const effects& { return node_.core_for_step().transfer(peer_id, node_.now(), refused); });
   co_return refused;
 }
 
 // Commands go on while the successor catches up. Then they wait, but only for records that they would follow anyway.
 template <environment Env>
-awaitable<error_code> basic_node_base<Env>::transfer_when_ready(node_id to, duration limit) {
+awaitable<error_code> basic_node_base<Env>::transfer_when_ready(node_id peer_id, duration limit) {
   const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
-  const auto is_on_its_way = [this, to, until](index_t record) {
-    return !node_.expired(until) && links_.has_backlog(to) && links_.hears(to) &&
-           core().progress_of(to)->match() < record;
+  const auto is_on_its_way = [this, peer_id, until](index_t record) {
+    return !node_.expired(until) && links_.has_backlog(peer_id) && links_.hears(peer_id) &&
+           core().progress_of(peer_id)->match() < record;
   };
   for (const index_t last = log().last().index; is_on_its_way(last);) (void)co_await node_.wait_for_change(until);
   const auto paused = node_.intake().pause();
   for (const index_t last = log().last().index; is_on_its_way(last) && core().commit() < last;) {
     (void)co_await node_.wait_for_change(until);
   }
-  co_return co_await transfer(to);
+  co_return co_await transfer(peer_id);
 }
 
 template <environment Env>
@@ -178,10 +179,10 @@ node_id basic_node_base<Env>::successor(std::size_t attempt) const {
 // --- state
 
 template <environment Env>
-awaitable<error_code> basic_node_base<Env>::changed(time_point until) {
+awaitable<error_code> basic_node_base<Env>::changed(time_point deadline) {
   if (node_.stopped()) co_return errc::closed;
   const gate::holder inside(node_.driver().callers());
-  (void)co_await node_.wait_for_change(until);
+  (void)co_await node_.wait_for_change(deadline);
   co_return node_.stopped() ? errc::closed : error_code();
 }
 
@@ -216,8 +217,8 @@ node_status basic_node_base<Env>::status() const {
 }
 
 template <environment Env>
-bool basic_node_base<Env>::connected(node_id to) const {
-  return links_.connected(to);
+bool basic_node_base<Env>::connected(node_id peer_id) const {
+  return links_.connected(peer_id);
 }
 
 }  // namespace lockstep::raft

@@ -110,7 +110,7 @@ class node_context {
   [[nodiscard]] bool log_waits() const noexcept { return log().acked().index < log().last().index; }
   [[nodiscard]] bool is_stalled() const { return health_.is_stalled(log_waits(), env_.now()); }
 
-  /// A witness does not see the times of commands, and a log that is being mended is ahead of the clock.
+  /// A witness does not see the times of commands, and a log that is being repaired is ahead of the clock.
   [[nodiscard]] clock_reading own_clock() const {
     return {log().last(), options_.witness || storage_.may_mend() ? 0 : clock_.read(env_.now())};
   }
@@ -182,7 +182,7 @@ class node_context {
   [[nodiscard]] bool must_store_group() const {
     return core_->group_is_certain() && core_->group() != storage_.hard().identity().group;
   }
-  /// Copies the committed id into the hard state file, where it survives a rebuild.
+  /// Copies the committed id into the hard state file, where it survives a repair.
   awaitable<void> store_group();
 
  private:

@@ -15,7 +15,7 @@ class node_health : public lockstep::detail::disk_watch, public lockstep::detail
   explicit node_health(const core_options& options)
       : disk_watch(options.disk_stall_timeout / 5), lag_watch(patience()) {}
 
-  /// For a leader: whether its disk has trailed the quorum again and again, each time for a twentieth of the patience.
+  /// For a leader: whether its disk has trailed the quorum again and again, each time for a twentieth of patience().
   bool trails_quorum(index_t commit, index_t durable, time_point now) noexcept {
     constexpr int weight = 4;  // of a late sync against a timely one
     if (now < next_look_) return false;

@@ -103,13 +103,13 @@ awaitable<void> basic_node_base<Env>::run() {
 }
 
 template <environment Env>
-awaitable<void> basic_node_base<Env>::serve(channel_type& from) {
-  return links_.serve(from);
+awaitable<void> basic_node_base<Env>::serve(channel_type& connection) {
+  return links_.serve(connection);
 }
 
 template <environment Env>
-awaitable<void> basic_node_base<Env>::serve_opened(any_channel& from) {
-  return links_.serve(from);
+awaitable<void> basic_node_base<Env>::serve_opened(any_channel& connection) {
+  return links_.serve(connection);
 }
 
 template <environment Env>

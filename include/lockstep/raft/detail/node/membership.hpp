@@ -64,10 +64,10 @@ bool basic_node_base<Env>::needs_unfilled_voters(const change_list& changes) con
 }
 
 template <environment Env>
-awaitable<error_code> basic_node_base<Env>::change_members(change_list changes, duration limit, change_error& why) {
+awaitable<error_code> basic_node_base<Env>::change_members(change_list changes, duration limit, change_error& reason) {
   const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
-  why = change_error::none;
+  reason = change_error::none;
   co_await node_.wait_while_busy(until);
   while (needs_unfilled_voters(changes)) {
     if (const error_code ec = node_.expired(until)) co_return ec;
@@ -80,23 +80,23 @@ awaitable<error_code> basic_node_base<Env>::change_members(change_list changes, 
       (void)co_await node_.wait_for_change(until);
       continue;
     }
-    auto adding = change_members(std::move(learners), until - node_.env().now(), why);
+    auto adding = change_members(std::move(learners), until - node_.env().now(), reason);
     const error_code failed = co_await std::move(adding);
-    if (failed || why != change_error::none) co_return failed;
+    if (failed || reason != change_error::none) co_return failed;
   }
   const change_input input = [&](error_code& refused) -> const effects& {
-    return node_.core_for_step().change_members(changes, refused, why);
+    return node_.core_for_step().change_members(changes, refused, reason);
   };
-  auto changing = reconfigure(input, until - node_.env().now(), why);
+  auto changing = reconfigure(input, until - node_.env().now(), reason);
   co_return co_await std::move(changing);
 }
 
 template <environment Env>
-awaitable<error_code> basic_node_base<Env>::leave_joint(duration limit, change_error& why) {
-  const auto input = [this, &why](error_code& refused) -> const effects& {
-    return node_.core_for_step().leave_joint(refused, why);
+awaitable<error_code> basic_node_base<Env>::leave_joint(duration limit, change_error& reason) {
+  const auto input = [this, &reason](error_code& refused) -> const effects& {
+    return node_.core_for_step().leave_joint(refused, reason);
   };
-  return reconfigure(input, limit, why);
+  return reconfigure(input, limit, reason);
 }
 
 // --- single changes
@@ -132,36 +132,36 @@ bool basic_node_base<Env>::keeps_majority(const change_list& changes) const {
 }
 
 template <environment Env>
-change_error basic_node_base<Env>::check_change(const change& wanted) const {
-  if (const change_error why = detail::check_single_change(core().members(), wanted); why != change_error::none)
+change_error basic_node_base<Env>::check_change(const change& request) const {
+  if (const change_error why = detail::check_single_change(core().members(), request); why != change_error::none)
     return why;
-  if (wanted.type != change_type::remove) return change_error::none;
+  if (request.type != change_type::remove) return change_error::none;
   change_list list;
-  list.changes.push_back(wanted);
+  list.changes.push_back(request);
   if (const change_result after = raft::apply(core().members(), list); !after) return after.error;
   return keeps_majority(list) ? change_error::none : change_error::no_majority_left;
 }
 
 template <environment Env>
-awaitable<change_outcome> basic_node_base<Env>::apply_change(change wanted, duration limit) {
+awaitable<change_outcome> basic_node_base<Env>::apply_change(change request, duration limit) {
   const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   change_outcome done;
-  if (node_.leads() && !wanted.address.empty()) {
-    auto examining = links_.examine(wanted, std::min<duration>(limit / 2, node_.options().connect_timeout));
+  if (node_.leads() && !request.address.empty()) {
+    auto examining = links_.examine(request, std::min<duration>(limit / 2, node_.options().connect_timeout));
     done.text = co_await std::move(examining);
   }
   limit = until - node_.env().now();
   if (!done.text.empty()) {
     done.error = generic_error(std::errc::invalid_argument);
-  } else if (!wanted.address.empty() && core().members().is_member(wanted.node)) {
-    done.error = co_await change_address(wanted.node, wanted.address, limit, done.why);
-  } else if (wanted.type == change_type::add_learner) {
-    done.error = co_await add(wanted.node, wanted.address, limit, done.why);
-  } else if (wanted.type == change_type::add_voter) {
-    done.error = co_await promote(wanted.node, limit, done.why);
-  } else if (wanted.type == change_type::remove) {
-    done.error = co_await remove(wanted.node, limit, done.why);
+  } else if (!request.address.empty() && core().members().is_member(request.node)) {
+    done.error = co_await change_address(request.node, request.address, limit, done.why);
+  } else if (request.type == change_type::add_learner) {
+    done.error = co_await add(request.node, request.address, limit, done.why);
+  } else if (request.type == change_type::add_voter) {
+    done.error = co_await promote(request.node, limit, done.why);
+  } else if (request.type == change_type::remove) {
+    done.error = co_await remove(request.node, limit, done.why);
   } else {
     done.error = generic_error(std::errc::invalid_argument);
     done.text = "a witness is added by change_members()";
@@ -171,8 +171,8 @@ awaitable<change_outcome> basic_node_base<Env>::apply_change(change wanted, dura
     done.error = generic_error(std::errc::invalid_argument);
     done.text = describe(done.why);
   }
-  if (done.why == change_error::not_caught_up && !connected(wanted.node) && !links_.refusal_of(wanted.node).empty()) {
-    done.text = "node " + std::to_string(wanted.node) + " gets no vote: " + links_.refusal_of(wanted.node);
+  if (done.why == change_error::not_caught_up && !connected(request.node) && !links_.refusal_of(request.node).empty()) {
+    done.text = "node " + std::to_string(request.node) + " gets no vote: " + links_.refusal_of(request.node);
   }
   co_return done;
 }
@@ -190,28 +190,28 @@ awaitable<error_code> basic_node_base<Env>::change_one(change wanted, duration l
 }
 
 template <environment Env>
-awaitable<error_code> basic_node_base<Env>::add(node_id id, std::string address, duration limit, change_error& why) {
-  return change_one({change_type::add_learner, id, std::move(address)}, limit, why);
+awaitable<error_code> basic_node_base<Env>::add(node_id id, std::string address, duration limit, change_error& reason) {
+  return change_one({change_type::add_learner, id, std::move(address)}, limit, reason);
 }
 
 template <environment Env>
-awaitable<error_code> basic_node_base<Env>::remove(node_id id, duration limit, change_error& why) {
-  return change_one({change_type::remove, id, ""}, limit, why);
+awaitable<error_code> basic_node_base<Env>::remove(node_id id, duration limit, change_error& reason) {
+  return change_one({change_type::remove, id, ""}, limit, reason);
 }
 
 template <environment Env>
-awaitable<error_code> basic_node_base<Env>::promote(node_id id, duration limit, change_error& why) {
+awaitable<error_code> basic_node_base<Env>::promote(node_id id, duration limit, change_error& reason) {
   const gate::holder inside(node_.driver().callers());
   const time_point until = node_.deadline_after(limit);
   const index_t wanted = core().commit();
   while (!node_.stopped() && is_lagging(id, wanted)) {
     if (node_.env().now() >= until) {
-      why = change_error::not_caught_up;
+      reason = change_error::not_caught_up;
       co_return error_code();
     }
     (void)co_await node_.wait_for_change(until);
   }
-  auto promoting = change_one({change_type::add_voter, id, ""}, until - node_.env().now(), why);
+  auto promoting = change_one({change_type::add_voter, id, ""}, until - node_.env().now(), reason);
   co_return co_await std::move(promoting);
 }
 
@@ -250,15 +250,15 @@ awaitable<void> basic_node_base<Env>::promote_founders() {
 
 template <environment Env>
 awaitable<error_code> basic_node_base<Env>::change_address(node_id id, std::string address, duration limit,
-                                                           change_error& why) {
-  auto input = [this, &why, id, where = std::move(address)](error_code& refused) -> const effects& {
-    why = node_.leads() && !core().members().is_member(id) ? change_error::not_a_member : change_error::none;
-    if (why != change_error::none) return detail::no_effects();
+                                                           change_error& reason) {
+  auto input = [this, &reason, id, where = std::move(address)](error_code& refused) -> const effects& {
+    reason = node_.leads() && !core().members().is_member(id) ? change_error::not_a_member : change_error::none;
+    if (reason != change_error::none) return detail::no_effects();
     change_list list;
     list.changes.push_back(moved_to(core().members(), id, where));
-    return node_.core_for_step().change_members(list, refused, why);
+    return node_.core_for_step().change_members(list, refused, reason);
   };
-  return reconfigure(std::move(input), limit, why);
+  return reconfigure(std::move(input), limit, reason);
 }
 
 // Returns the addresses from move_members() that the configuration does not have yet.

@@ -1,4 +1,4 @@
-// Finds out what a damaged Raft node has lost (design: C6).
+// Finds out what a damaged Raft node has lost.
 //
 // A node stops when its log or a snapshot is corrupt or missing. Its next incarnation starts with an empty log in
 // another folder (raft/refill_file.hpp), and the damaged folder stays for the operator. The node does not vote until

@@ -97,7 +97,7 @@ awaitable<void> node_links<Env>::send_records_frame(remote& peer, connection& vi
   co_await via.channel().send(kind, parts, frame_flag::none);
 }
 
-// --- a node that mends its log
+// --- a node that repairs its log
 
 template <environment Env>
 void node_links<Env>::ignore(const frame_view& frame) {

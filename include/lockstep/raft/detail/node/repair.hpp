@@ -3,7 +3,8 @@
 // - While the node runs, it rereads its segments (log/scrubber.hpp) and its snapshot, and repairs them in place.
 // - A node that could not open its files starts a new generation (node/rebuild.hpp). It first tries to fill that from
 //   the old one, and ignores Raft's messages meanwhile. Another member's snapshot may replace its own. If that yields
-//   every record that it may have had, it has lost nothing, and votes at once. Otherwise a leader refills it.
+//   every record that it may have had, it has lost nothing, and votes at once. Otherwise a leader repairs the whole
+//   node.
 #pragma once
 
 #include "lockstep/log/scrubber.hpp"

@@ -44,7 +44,7 @@ class node_storage {
 
   // --- opening, in this order
 
-  /// Locks the directory, and opens the files that a rebuild cannot replace.
+  /// Locks the directory, and opens the files that a repair cannot replace.
   awaitable<void> open_identity();
   /// Opens the commit file, the snapshots and the log.
   awaitable<void> open_data();
@@ -69,7 +69,7 @@ class node_storage {
   [[nodiscard]] const std::map<node_id, std::string>& moves() const noexcept { return moves_; }
   awaitable<void> forget_moves();
 
-  // --- rebuilding, see node/rebuild.hpp
+  // --- repairing, see node/rebuild.hpp
 
   /// See node_status::refill.
   [[nodiscard]] index_t rebuild_target() const {
@@ -85,7 +85,7 @@ class node_storage {
   void note_lost(index_t index) noexcept { lost_ = index; }
   /// Scans the files after the log or the snapshots failed to open.
   [[nodiscard]] salvaged_state salvage() const;
-  /// A rebuild needs another voter to get the records from.
+  /// A repair needs another voter to get the records from.
   [[nodiscard]] bool can_rebuild(const salvaged_state& found) const;
   /// Makes the next incarnation start empty (D1).
   awaitable<void> begin_rebuild(const salvaged_state& found);
@@ -182,7 +182,7 @@ awaitable<void> node_storage<Env>::prepare_log(const std::optional<snapshot_info
   }
   check_log_begins(log_->directory(), log_->base().index, newest ? newest->id.at.index : 0);
   check_log_ends(log_->directory(), log_->last().index, commits_->last().index, options_.log.sync);
-  // A rebuilt node gets its configuration from the group, whose members may have changed.
+  // A repaired node gets its configuration from the group, whose members may have changed.
   if (log_->last().index == 0 && !options_.members.empty() && rebuild_.generation == 0) {
     append_founders();
     co_await log_->durable(1);
@@ -305,7 +305,7 @@ awaitable<void> node_storage<Env>::forget_moves() {
   moves_.clear();
 }
 
-// --- rebuilding
+// --- repairing
 
 template <environment Env>
 salvaged_state node_storage<Env>::salvage() const {
@@ -332,8 +332,8 @@ bool node_storage<Env>::can_rebuild(const salvaged_state& found) const {
 template <environment Env>
 awaitable<void> node_storage<Env>::begin_rebuild(const salvaged_state& found) {
   const bool may_mend = !is_rebuilding() && lost_ == 0 && !options_.witness;
-  // An interrupted recovery leaves folders with the records of another group. A mend reads only the previous
-  // generation.
+  // An interrupted recover_group() leaves folders with the records of another group. A repair from copies reads only
+  // the previous generation.
   const std::uint64_t used = std::max({rebuild_.generation, last_generation_with(env_, options_.directory, "log"),
                                        last_generation_with(env_, options_.directory, "snapshots")});
   const refill_state next{used + 1, std::max({rebuild_.index, found.last, lost_}), true,

@@ -75,7 +75,7 @@ void node_applier<Env>::check_stored_against_log() {
     applied_ = *logged;
     members_ = node_.core().members();
   }
-  // A log that is being rebuilt, or that does not sync each record, gets the missing records from the group.
+  // A log that is being repaired, or that does not sync each record, gets the missing records from the group.
   // No member has the records of an earlier group.
   const bool may_lack_tail = node_.options().log.sync != sync_policy::always && !(was_recovered && stored_group_ != 0);
   const bool may_lag = node_.storage().is_rebuilding() || may_lack_tail;
