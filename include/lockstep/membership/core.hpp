@@ -219,12 +219,12 @@ class core {
   [[nodiscard]] bool leads() const noexcept { return leader_ == options_.self.id; }
 
   [[nodiscard]] bool admits(const member& node) const { return !options_.admits || options_.admits(node); }
-  [[nodiscard]] bool is_id_taken(const member& node) const;
+  [[nodiscard]] bool is_id_taken(const member& other) const;
   void ask_to_join();
   void ask_to_leave();
   void on_not_admitted(const message& in);
   void on_refused(refusal why, const member& by);
-  void refuse(const member& node, refusal why);
+  void refuse(const member& other, refusal why);
   void on_join(const message& in);
   void on_join_ack(const message& in);
   void on_leave(const message& in);
@@ -232,7 +232,7 @@ class core {
   void become_member();
   [[nodiscard]] bool is_newer(const message& in) const;
   void adopt_list(const message& in);
-  void put(const member& node);
+  void put(const member& other);
   void drop(node_id id);
   void publish_change();
   void announce();

@@ -29,11 +29,11 @@ LOCKSTEP_SEQUENCER_DECL void core::ask_to_join() {
   }
 }
 
-LOCKSTEP_SEQUENCER_DECL bool core::is_id_taken(const member& node) const {
-  if (node.id == options_.self.id) return node.life != options_.self.life;
-  const member* const known = find(node.id);
-  if (!known || known->life == node.life) return false;
-  return known->where != node.where || !options_.is_replaceable || !options_.is_replaceable(*known);
+LOCKSTEP_SEQUENCER_DECL bool core::is_id_taken(const member& other) const {
+  if (other.id == options_.self.id) return other.life != options_.self.life;
+  const member* const known = find(other.id);
+  if (!known || known->life == other.life) return false;
+  return known->where != other.where || !options_.is_replaceable || !options_.is_replaceable(*known);
 }
 
 LOCKSTEP_SEQUENCER_DECL void core::on_join(const message& in) {
@@ -100,10 +100,10 @@ LOCKSTEP_SEQUENCER_DECL void core::on_refused(refusal why, const member& by) {
   state_ = refused{};
 }
 
-LOCKSTEP_SEQUENCER_DECL void core::refuse(const member& node, refusal why) {
-  message& answer = send(node.where, message_type::refused);
+LOCKSTEP_SEQUENCER_DECL void core::refuse(const member& other, refusal why) {
+  message& answer = send(other.where, message_type::refused);
   answer.why = why;
-  answer.life = node.life;
+  answer.life = other.life;
 }
 
 // --- leaving

@@ -8,13 +8,13 @@ namespace lockstep::membership {
 
 // --- issuing a list
 
-LOCKSTEP_SEQUENCER_DECL void core::put(const member& node) {
-  const auto at = std::lower_bound(members_.begin(), members_.end(), node.id,
+LOCKSTEP_SEQUENCER_DECL void core::put(const member& other) {
+  const auto at = std::lower_bound(members_.begin(), members_.end(), other.id,
                                    [](const member& each, node_id id) { return each.id < id; });
-  if (at != members_.end() && at->id == node.id) {
-    *at = node;
+  if (at != members_.end() && at->id == other.id) {
+    *at = other;
   } else {
-    members_.insert(at, node);
+    members_.insert(at, other);
   }
   effects_.members_changed = true;
 }
