@@ -336,7 +336,7 @@ awaitable<void> commands::recover() {
   const raft::recovered made = co_await raft::recover_group(env_, options);
   std::string text = fmt::format("node {} is the only member of the new group {}, with the records up to {}",
                                  given_.node, raft::name_of(made.group), made.last);
-  if (made.lacking != 0) text += fmt::format("; it was being refilled, and lacks the records up to {}", made.lacking);
+  if (made.lacking != 0) text += fmt::format("; it was being repaired, and lacks the records up to {}", made.lacking);
   if (made.was_waiting) text += fmt::format("; {}", was_waiting_text);
   text += fmt::format("; the old files are kept: {}", fmt::join(made.left, ", "));
   if (given_.output != examples::output_format::json) co_return print_done(text);

@@ -89,7 +89,7 @@ std::string replica::without_data() const {
   if (node_->core().must_refill() != 0) {
     const raft::node_status now = node_->status();
     if (!now.removed)
-      return now.refill != 0 ? "this node has lost its data, and has not been refilled yet" : now.not_ready;
+      return now.refill != 0 ? "this node has lost its data, and has not been repaired yet" : now.not_ready;
   }
   return node_->core().members().voters.incoming.empty() ? "this node belongs to no group yet" : "";
 }

@@ -154,7 +154,7 @@ TEST(raft_life, a_node_whose_log_was_removed_neither_votes_nor_exports_until_it_
   group.start(2);
   group.start(3);
   EXPECT_EQ(group.ctl({"--timeout", "4s", "get", "invoice"}).code, 3);
-  EXPECT_THAT(group.status(2)["not_ready"].dump(), HasSubstr("does not vote until a leader has refilled it"));
+  EXPECT_THAT(group.status(2)["not_ready"].dump(), HasSubstr("does not vote until a leader has repaired it"));
   EXPECT_EQ(raft_group::ctl_at(group.address(2), {"get", "--stale", "invoice"}).code, 3);
   EXPECT_EQ(raft_group::ctl_at(group.address(2), {"export", "--stale", "--file", backup}).code, 3);
   EXPECT_GT(std::filesystem::file_size(backup), 0U);

@@ -57,7 +57,7 @@ class node_health : public lockstep::detail::disk_watch, public lockstep::detail
 inline std::string why_not_ready(const node_status& of, bool lags) {
   if (of.removed) return "this node was removed from its group";
   if (!of.trouble.empty()) return of.trouble;
-  if (of.refill != 0) return "this node has lost records, and does not vote until a leader has refilled it";
+  if (of.refill != 0) return "this node has lost records, and does not vote until a leader has repaired it";
   if (of.core.members.voters.incoming.empty()) return "this node belongs to no group yet";
   if (of.unfilled) return "this node has met an existing group, and waits for its leader to add or fill it";
   if (of.core.leader == 0) return "no leader";
