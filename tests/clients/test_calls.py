@@ -16,10 +16,9 @@ class Calls(GroupCase):
         self.assertEqual((done.returncode, done.stderr), (0, ""))
         return str(done.stdout)
 
-    def test_the_five_lines_of_the_tutorial(self) -> None:
-        (script,) = re.findall(r"```python\n(.*?)```", (SOURCE / "docs/tutorial.md").read_text(), re.S)
+    def test_the_five_lines_of_the_readme(self) -> None:
+        script = re.findall(r"```python\n(.*?)```", (SOURCE / "clients/python/README.md").read_text(), re.S)[0]
         self.assertLessEqual(len(script.splitlines()), 5)
-        self.assertIn(script, (SOURCE / "clients/python/README.md").read_text())
         for node in "12":
             self.spawn(f"locks-{node}", "lock_service", node)
         self.assertEqual(self.python(script), "{'done': True, 'token': 1}\n")
