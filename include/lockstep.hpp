@@ -1,10 +1,15 @@
 // lockstep: framed transport and rpc, a checksummed log, catch-up, election with a sequencer, and Raft, as C++20
-// coroutines on standalone Asio.
+// coroutines on standalone Asio or Boost.Asio.
 //
-// Includes everything except the simulator (lockstep/sim.hpp), a state under a leader with followers
-// (lockstep/shipping/member.hpp) or under the sequencer (lockstep/sequencer/state_member.hpp), the host of many groups
-// (lockstep/raft/host.hpp), and the client for threads (lockstep/raft/thread_client.hpp). Each folder has an umbrella
-// of its own: lockstep/log.hpp, lockstep/frame.hpp, …
+// A smaller umbrella, such as lockstep/log.hpp or lockstep/rpc.hpp, compiles faster. These need their own include:
+// - lockstep/service.hpp: a typed service under any engine
+// - lockstep/service/thread_client.hpp: its client for plain threads
+// - lockstep/shipping/member.hpp: a state under a leader with followers
+// - lockstep/sequencer/state_member.hpp: a state under the sequencer
+// - lockstep/raft/host.hpp: many Raft groups in one process
+// - lockstep/log/journal.hpp: one sync for many logs
+// - lockstep/tls.hpp: encryption
+// - lockstep/sim.hpp: the simulator
 #pragma once
 
 #include "lockstep/catchup.hpp"

@@ -1,4 +1,4 @@
-// [building material] Catch-up: followers that keep their logs equal to a source's.
+// Catch-up: followers that keep their logs equal to a source's.
 #pragma once
 
 #include "lockstep/catchup/core.hpp"

@@ -1,5 +1,5 @@
-// [building material] Compiles the blocks for real::env once for a whole program, instead of in every file that uses
-// them. This is optional: by default lockstep is header-only. With CMake, link lockstep::compiled instead. Otherwise:
+// Compiles the blocks for real::env once for a whole program, instead of in every file that uses them. This is
+// optional: by default lockstep is header-only. With CMake, link lockstep::compiled instead. Otherwise:
 //
 //   -DLOCKSTEP_SEPARATE_COMPILATION        for all files of the program
 //   -DLOCKSTEP_SEPARATE_SEQUENCER          likewise, if it uses election, membership or the sequencer

@@ -1,4 +1,4 @@
-// [building material] The basic types (bytes, checksums, errors, ids) and the coroutine primitives.
+// The basic types (bytes, checksums, errors, ids) and the coroutine primitives.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"

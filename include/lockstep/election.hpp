@@ -1,4 +1,4 @@
-// [building material] Election: leader election among members, and failure detection.
+// Election: leader election among members, and failure detection.
 #pragma once
 
 #include "lockstep/election/codec.hpp"

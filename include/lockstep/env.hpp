@@ -1,4 +1,4 @@
-// [building material] The environment interface and the real environment.
+// The environment interface and the real environment.
 #pragma once
 
 #include "lockstep/env/env.hpp"

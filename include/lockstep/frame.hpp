@@ -1,4 +1,4 @@
-// [building material] Framed transport: frames with checks over any stream, a handshake, and bounded queues.
+// Framed transport: frames with checks over any stream, a handshake, and bounded queues.
 #pragma once
 
 #include "lockstep/frame/any_channel.hpp"

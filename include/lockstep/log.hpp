@@ -1,4 +1,4 @@
-// [building material] The log: append-only, checksummed, crash-safe.
+// The log: append-only, checksummed, crash-safe.
 #pragma once
 
 #include "lockstep/log/append_log.hpp"

@@ -1,4 +1,4 @@
-// [building material] Membership: nodes join a cluster through seed addresses, and leave it.
+// Membership: nodes join a cluster through seed addresses, and leave it.
 #pragma once
 
 #include "lockstep/election/elector.hpp"

@@ -1,4 +1,4 @@
-// [building material] mutant: deliberate bugs, enabled one at a time, that measure how much a simulation detects.
+// mutant: deliberate bugs, enabled one at a time, that measure how much a simulation detects.
 //
 // The library's headers contain no hooks. tests/mutants/hook.cmake writes copies of them in which each bug is guarded
 // by a call of mutated(). A program compiled with LOCKSTEP_MUTANTS and those copies contains all the bugs, and
@@ -58,6 +58,7 @@ namespace lockstep {
 enum class mutant : std::uint16_t { none, LOCKSTEP_DETAIL_MUTANTS(LOCKSTEP_DETAIL_MUTANT_ID) };
 #undef LOCKSTEP_DETAIL_MUTANT_ID
 
+/// Describes one deliberate bug, for command lines and reports.
 struct mutant_info {
   mutant id;
   std::string_view name;   ///< for command lines and reports; begins with the block
@@ -105,6 +106,7 @@ inline void activate_mutant(mutant id) noexcept { detail::chosen_mutant = {id, 0
 
 #else
 
+/// Always false: without LOCKSTEP_MUTANTS, no bug can be activated.
 constexpr bool mutated(mutant) noexcept { return false; }
 
 #endif

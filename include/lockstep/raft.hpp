@@ -1,4 +1,4 @@
-// [building material] Raft: a log that a majority agrees on, and the state machine that it drives.
+// Raft: a log that a majority agrees on, and the state machine that it drives.
 // For many groups in one process, also include lockstep/raft/host.hpp; for futures, lockstep/raft/thread_client.hpp.
 #pragma once
 

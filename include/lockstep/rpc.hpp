@@ -1,4 +1,4 @@
-// [building material] Calls and streams over channels, reconnecting links and clients, servers, and the mesh.
+// Calls and streams over channels, reconnecting links and clients, servers, and the mesh.
 #pragma once
 
 #include "lockstep/rpc/backoff.hpp"

@@ -10,17 +10,7 @@
 //
 // run(options, work) passes options to the environment, such as its encryption (lockstep/tls.hpp).
 //
-// run(argc, argv, work) also passes on the command line:
-//
-// @code
-//   int main(int argc, char** argv) {
-//     return run(argc, argv, [](real::env& env, const program_arguments& given) { return work(env, given); });
-//   }
-// @endcode
-//
-// If any of the program's files includes lockstep/tls.hpp, the flags --tls-cert, --tls-key and --tls-ca encrypt its
-// connections and are removed from `given`. They default to the variables LOCKSTEP_TLS_CERT, LOCKSTEP_TLS_KEY and
-// LOCKSTEP_TLS_CA. Other programs reject the flags, because they cannot encrypt.
+// run(argc, argv, work) also passes on the command line.
 //
 // A server that shuts down gracefully handles the signal itself; see lockstep/stop_signal.hpp:
 //
@@ -81,6 +71,7 @@ int run(real::env_options options, Work&& work) {
   return detail::run_cancellable(std::move(options), [&](real::env& env) { return std::forward<Work>(work)(env); });
 }
 
+/// Runs `work(env)` with the default options. SIGINT and SIGTERM cancel it. @return 0, or 1 if it threw.
 template <std::invocable<real::env&> Work>
 int run(Work&& work) {
   return run(real::env_options(), std::forward<Work>(work));
@@ -97,6 +88,7 @@ void run_or_throw(real::env_options options, Work&& work) {
     detail::run_plain(std::move(options), [&](real::env& env) { return std::forward<Work>(work)(env); });
   }
 }
+/// Like the other run_or_throw(), with the default options.
 template <class Work>
 void run_or_throw(Work&& work) {
   run_or_throw(real::env_options(), std::forward<Work>(work));
@@ -113,12 +105,23 @@ int run(real::env_options options, Work&& work) {
   }
   return detail::report_end(failure, detail::cancellation_is::failure);
 }
+/// Runs `work(env, signal)` with the default options.
 template <std::invocable<real::env&, stop_signal&> Work>
 int run(Work&& work) {
   return run(real::env_options(), std::forward<Work>(work));
 }
 
-/// Like the other overloads, for `work(env, given)` or `work(env, signal, given)`. See the top of this file.
+/// Like the other overloads, for `work(env, given)` or `work(env, signal, given)`.
+///
+/// @code
+/// int main(int argc, char** argv) {
+///   return run(argc, argv, [](real::env& env, const program_arguments& given) { return work(env, given); });
+/// }
+/// @endcode
+///
+/// If any of the program's files includes lockstep/tls.hpp, the flags --tls-cert, --tls-key and --tls-ca encrypt its
+/// connections and are removed from `given`. They default to the variables LOCKSTEP_TLS_CERT, LOCKSTEP_TLS_KEY and
+/// LOCKSTEP_TLS_CA. Other programs reject the flags, because they cannot encrypt.
 template <class Work>
 int run(int argc, const char* const* argv, Work&& work) {
   program_arguments given(argv + std::min(argc, 1), argv + argc);

@@ -1,4 +1,4 @@
-// [building material] The sequencer: one leader puts all senders' messages in one order.
+// The sequencer: one leader puts all senders' messages in one order.
 #pragma once
 
 #include "lockstep/election/elector.hpp"

@@ -43,8 +43,8 @@
 // Write sequencer::service or shipping::service to run the same service under another engine; see docs/engines.md.
 // Each has a header of its own, such as lockstep/raft/service.hpp, which is faster to compile than this one.
 //
-// docs/raft.md lists the state's other functions: for timers, rejections, and large states. docs/changing.md says which
-// edits of a running service are safe; the members refuse most others.
+// docs/service.md lists the state's other functions: for timers, rejections, and large states. docs/changing.md says
+// which edits of a running service are safe; the members refuse most others.
 #pragma once
 
 #include "lockstep/raft/service.hpp"

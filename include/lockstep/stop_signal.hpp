@@ -1,14 +1,4 @@
-// [building material] stop_signal: shuts a server down gracefully on SIGINT or SIGTERM.
-//
-// @code
-//   awaitable<void> work(real::env& env, stop_signal& signal) {
-//     server server(env, address("0.0.0.0:7879"), options);
-//     co_await signal.serve(server);  // the signal calls server.close(), which finishes pending requests
-//   }
-//   int main() { return lockstep::run(work); }
-// @endcode
-//
-// The signal cancels nothing: the program's work before and after serving runs to completion.
+// stop_signal: shuts a server down gracefully on SIGINT or SIGTERM.
 #pragma once
 
 #include "lockstep/async/first_failure.hpp"
@@ -24,6 +14,18 @@
 
 namespace lockstep {
 
+/// Shuts a server down gracefully on SIGINT or SIGTERM.
+///
+/// @code
+/// awaitable<void> work(real::env& env, stop_signal& signal) {
+///   server server(env, address("0.0.0.0:7879"), options);
+///   co_await signal.serve(server);  // the signal calls server.close(), which finishes pending requests
+/// }
+/// int main() { return lockstep::run(work); }
+/// @endcode
+///
+/// The signal cancels nothing: the program's work before and after serving runs to completion.
+///
 /// Catches the first SIGINT or SIGTERM after its construction, so an early signal stops the program as cleanly as a
 /// late one. A second signal exits at once with code 130, even if the executor is stuck. The destructor restores the
 /// default actions.
@@ -31,6 +33,7 @@ namespace lockstep {
 /// Thread safety: none; everything on the executor.
 class stop_signal {
  public:
+  /// Catches the signals from now on. lockstep::run() makes one for a coroutine that takes it.
   explicit stop_signal(const asio::any_io_executor& executor);
   stop_signal(const stop_signal&) = delete;
   stop_signal& operator=(const stop_signal&) = delete;

@@ -1,26 +1,4 @@
 // tls: encrypts and authenticates all connections of a real::env.
-//
-// @code
-//   real::env_options options;
-//   options.encryption = std::make_shared<tls::certificates>("node-1.pem", "node-1.key", "ca.pem");
-//   real::env env(io.get_executor(), options);    // or run(options, work)
-// @endcode
-//
-// In a program that includes this header in any of its files, run(argc, argv, work) takes --tls-cert, --tls-key and
-// --tls-ca by itself (lockstep/run.hpp).
-//
-// Both sides present a certificate signed by the same authority (TLS 1.3); a peer without one is refused. A member's
-// certificate names its node: node 2 has "node-2" as its common name or as a DNS name. A peer that claims another
-// node's id is refused. Clients have no node id and may have any name.
-//
-// Renewed files take effect with the next connection, if peers would accept them for the same node. Otherwise the
-// previous ones stay in use, trouble() gives the reason, and later connections try again. A slow handshake delays only
-// its own connection.
-//
-// Limits: certificates do not separate two groups that share an authority. Only the cluster name does (see
-// channel_options::cluster), and a node's certificate is also valid for the same id in the other group.
-//
-// Needs OpenSSL 1.1.1 or newer: link with the CMake target lockstep::tls, or with -lssl -lcrypto.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"
@@ -45,7 +23,31 @@
 
 namespace lockstep::tls {
 
-/// See the top of this file. One object may serve several environments on one thread.
+/// Encrypts and authenticates all connections of a real::env.
+///
+/// @code
+/// real::env_options options;
+/// options.encryption = std::make_shared<tls::certificates>("node-1.pem", "node-1.key", "ca.pem");
+/// real::env env(io.get_executor(), options);    // or run(options, work)
+/// @endcode
+///
+/// In a program that includes this header in any of its files, run(argc, argv, work) takes --tls-cert, --tls-key and
+/// --tls-ca by itself (lockstep/run.hpp).
+///
+/// Both sides present a certificate signed by the same authority (TLS 1.3); a peer without one is refused. A member's
+/// certificate names its node: node 2 has "node-2" as its common name or as a DNS name. A peer that claims another
+/// node's id is refused. Clients have no node id and may have any name.
+///
+/// Renewed files take effect with the next connection, if peers would accept them for the same node. Otherwise the
+/// previous ones stay in use, trouble() gives the reason, and later connections try again. A slow handshake delays only
+/// its own connection.
+///
+/// Limits: certificates do not separate two groups that share an authority. Only the cluster name does (see
+/// channel_options::cluster), and a node's certificate is also valid for the same id in the other group.
+///
+/// Needs OpenSSL 1.1.1 or newer: link with the CMake target lockstep::tls, or with -lssl -lcrypto.
+///
+/// One object may serve several environments on one thread.
 class certificates final : public real::encryption {
  public:
   /// Loads three PEM files.
@@ -61,8 +63,8 @@ class certificates final : public real::encryption {
         context_(read(occasion::start)),
         expiry_(detail::expiry_of(context_->native_handle())) {}
 
-  std::shared_ptr<real::encrypted_socket> begin(real::detail::generic_socket over, side as) override {
-    return std::make_shared<detail::connection>(std::move(over), context(), as);
+  std::shared_ptr<real::encrypted_socket> begin(real::detail::generic_socket socket, side role) override {
+    return std::make_shared<detail::connection>(std::move(socket), context(), role);
   }
 
   /// Returns the context for the current files, for use with another library. Call it again for each connection.

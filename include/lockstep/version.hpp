@@ -1,5 +1,4 @@
-// [building material] The version of these headers. Every other header includes this one. docs/versions.md says what a
-// version promises.
+// The version of these headers. Every other header includes this one. docs/versions.md says what a version promises.
 //
 //   #if LOCKSTEP_VERSION >= 200  // 0.2.0; earlier versions define none of these macros
 #pragma once

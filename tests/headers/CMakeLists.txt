@@ -9,7 +9,7 @@ function(lockstep_add_platform compiler library standard depth)
   lockstep_add_header_test(${compiler}.${library}.${standard} platform.sh ${ARGV})
 endfunction()
 
-foreach(check IN ITEMS alone pure floors moved marks asio_version asio_moved asio_refusals flavor boost mixed_flavors)
+foreach(check IN ITEMS alone pure floors moved asio_version asio_moved asio_refusals flavor boost mixed_flavors)
   lockstep_add_header_test(${check} check.sh ${check})
 endforeach()
 foreach(compiler IN ITEMS g++ clang++)

@@ -5,7 +5,6 @@
 #   check.sh pure                the headers of pure.txt include no Asio
 #   check.sh floors              a header includes nothing from a floor above its own (floors.txt)
 #   check.sh moved               each old path of moved.txt forwards to the new one
-#   check.sh marks               a public header is in the reference's opening table, or is marked as building material
 #   check.sh asio_version        only async/asio_compat.hpp knows Asio's versions
 #   check.sh asio_moved          async/asio_compat.hpp takes each name from where newer versions of Asio have it
 #   check.sh asio_refusals       asio.sh refuses a folder without Asio, and an Asio that is too old or incomplete
@@ -27,17 +26,6 @@ check_moved() {
     if grep -rnF "#include \"$old\"" "$include" "$include/../examples"; then fail "include $new instead"; fi
   done < <(moved)
   echo "$(moved | wc -l) old paths forward"
-}
-
-check_marks() {
-  local header is_listed is_marked listed
-  listed=$(sed -n 's,^| @ref \(lockstep/\)\?\([^ ]*\) .*,\2,p' "$include/../docs/main_page.dox")
-  for header in $(headers | grep -vE '/detail/|/compiled/' | grep -vxFf <(moved | cut -d' ' -f1)); do
-    is_listed=$(grep -cxF "${header#lockstep/}" <<<"$listed") || true
-    is_marked=$(head -n 1 "$include/$header" | grep -c '^// \[building material\]') || true
-    [ "$is_listed" != "$is_marked" ] || fail "$header: list it in docs/main_page.dox, or mark it, but not both"
-  done
-  [ "$(wc -l <<<"$listed")" -le 27 ] || fail "the reference opens with too many headers: retire one"
 }
 
 count_headers() {
@@ -211,7 +199,7 @@ check_refusals() {
 
 case $#:${1:-} in
   2:refusals) check_refusals "$2" ;;
-  1:alone | 1:pure | 1:floors | 1:moved | 1:marks | 1:asio_version | 1:asio_moved | 1:asio_refusals) "check_$1" ;;
+  1:alone | 1:pure | 1:floors | 1:moved | 1:asio_version | 1:asio_moved | 1:asio_refusals) "check_$1" ;;
   1:flavor | 1:boost | 1:mixed_flavors) "check_$1" ;;
   *) fail "usage: see the top of $0" ;;
 esac

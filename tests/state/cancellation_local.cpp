@@ -1,4 +1,4 @@
-// The rows of cancellation.hpp for building material that uses no network: waits, files and the scrubber.
+// The rows of cancellation.hpp for the parts that use no network: waits, files and the scrubber.
 #include "cancellation.hpp"
 
 #include "lockstep/async/gate.hpp"

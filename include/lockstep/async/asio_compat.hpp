@@ -1,4 +1,4 @@
-// [building material] Hides the differences between Asio's versions, from 1.22.1 (Debian 12) to the newest.
+// Hides the differences between Asio's versions, from 1.22.1 (Debian 12) to the newest.
 //
 // Names that moved out of `asio::experimental` are available in `lockstep` with every version.
 //

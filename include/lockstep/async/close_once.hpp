@@ -1,9 +1,4 @@
-// [building material] close_once: lets several coroutines call an object's close() at the same time.
-//
-//   awaitable<void> store::close() { return closing_.run(close_parts()); }
-//
-// The first call does the work. Later calls wait for it and never touch the object afterwards, so the object may be
-// destroyed as soon as any one call returns.
+// close_once: lets several coroutines call an object's close() at the same time.
 #pragma once
 
 #include "lockstep/async/first_failure.hpp"
@@ -13,11 +8,22 @@
 
 namespace lockstep {
 
+/// Lets several coroutines call an object's close() at the same time.
+///
+/// @code
+/// awaitable<void> store::close() { return closing_.run(close_parts()); }
+/// @endcode
+///
+/// The first call does the work. Later calls wait for it and never touch the object afterwards, so the object may be
+/// destroyed as soon as any one call returns.
+///
 /// Thread safety: none; use it on its executor only.
 class close_once {
  public:
+  /// Later callers of run() wait on `executor`.
   explicit close_once(asio::any_io_executor executor) : ended_(std::move(executor)) {}
 
+  /// Whether the first run() has started. It stays true after the steps have ended.
   [[nodiscard]] bool has_begun() const noexcept { return has_begun_; }
 
   /// The first call runs `steps`, and throws what they throw. Later calls drop theirs without starting them.

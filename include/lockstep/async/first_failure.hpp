@@ -1,9 +1,4 @@
-// [building material] first_failure: runs every step, even if some fail, and keeps the first exception.
-//
-//   first_failure failure;
-//   co_await failure.of(server.close());
-//   co_await failure.of(store.close());
-//   failure.rethrow();
+// first_failure: runs every step, even if some fail, and keeps the first exception.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"
@@ -13,11 +8,20 @@
 
 namespace lockstep {
 
+/// Runs every step of a shutdown, even if some fail, and keeps the first exception.
+///
+/// @code
+/// first_failure failure;
+/// co_await failure.of(server.close());
+/// co_await failure.of(store.close());
+/// failure.rethrow();
+/// @endcode
 class first_failure {
  public:
   /// Runs `step` and catches its exception, if any.
   awaitable<void> of(awaitable<void> step);
 
+  /// Whether any step so far has thrown.
   [[nodiscard]] bool has_failed() const noexcept { return kept_ != nullptr; }
 
   /// Rethrows the exception of the first step that failed. Does nothing if all steps succeeded.

@@ -1,18 +1,4 @@
-// [building material] gate: knows which coroutines are inside an object, whether the object is closing, and when it may
-// be destroyed.
-//
-//   awaitable<error_code> store::get() {
-//     if (gate_.is_closed()) co_return errc::closed;
-//     const gate::holder inside(gate_);
-//     ...
-//   }
-//   awaitable<void> store::close() {
-//     gate_.close();
-//     ... wake the coroutines that wait inside ...
-//     co_await gate_.join();                        // now the store may be destroyed
-//   }
-//
-// A task_group owns the coroutines that an object spawns. A gate counts the coroutines that call the object.
+// gate: knows which coroutines are inside an object, whether the object is closing, and when it may be destroyed.
 #pragma once
 
 #include "lockstep/async/wait_list.hpp"
@@ -21,6 +7,23 @@
 
 namespace lockstep {
 
+/// Counts the coroutines inside an object, so that its close() can wait until the object may be destroyed.
+///
+/// @code
+/// awaitable<error_code> store::get() {
+///   if (gate_.is_closed()) co_return errc::closed;
+///   const gate::holder inside(gate_);
+///   ...
+/// }
+/// awaitable<void> store::close() {
+///   gate_.close();
+///   ... wake the coroutines that wait inside ...
+///   co_await gate_.join();                        // now the store may be destroyed
+/// }
+/// @endcode
+///
+/// A task_group owns the coroutines that an object spawns. A gate counts the coroutines that call the object.
+///
 /// Allocates nothing. Thread safety: none; use it on its executor only.
 class gate {
  public:
@@ -31,8 +34,10 @@ class gate {
   class holder {
    public:
     /// Enters even a closed gate: the object decides which calls it still serves.
-    explicit holder(gate& of) noexcept { enter(&of); }
+    explicit holder(gate& owner) noexcept { enter(&owner); }
+    /// Enters the same gate again; join() waits for both holders.
     holder(const holder& other) noexcept { enter(other.gate_); }
+    /// Takes the place of `other`, which no longer keeps join() waiting.
     holder(holder&& other) noexcept {
       enter(other.gate_);
       other.leave();
@@ -65,12 +70,15 @@ class gate {
     holder* next_ = nullptr;
   };
 
+  /// Starts open and empty. Callers of join() wait on `executor`.
   explicit gate(asio::any_io_executor executor) : emptied_(std::move(executor)) {}
   gate(const gate&) = delete;
   gate& operator=(const gate&) = delete;
   ~gate() { abandon(); }
 
+  /// Whether no holder is left, so that join() would not wait.
   [[nodiscard]] bool empty() const noexcept { return first_ == nullptr; }
+  /// Whether close() was called. Holders may still be inside.
   [[nodiscard]] bool is_closed() const noexcept { return closed_; }
 
   /// Marks the object as closing. @return whether it was open.

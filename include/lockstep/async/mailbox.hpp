@@ -1,5 +1,4 @@
-// [building material] mailbox: passes items from any thread to a callback on one executor, in order. A burst costs one
-// wake-up.
+// mailbox: passes items from any thread to a callback on one executor, in order. A burst costs one wake-up.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"

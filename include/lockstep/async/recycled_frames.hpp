@@ -1,4 +1,4 @@
-// [building material] recycles_frames: lets the coroutines of a class reuse their frames, however many run at once.
+// recycles_frames: lets the coroutines of a class reuse their frames, however many run at once.
 //
 //   template <>
 //   inline constexpr bool lockstep::recycles_frames<my_service> = true;   // after the class, before its coroutines

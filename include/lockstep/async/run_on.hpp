@@ -1,4 +1,4 @@
-// [building material] run_on: awaits a coroutine that runs on another executor, which may belong to another thread.
+// run_on: awaits a coroutine that runs on another executor, which may belong to another thread.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"

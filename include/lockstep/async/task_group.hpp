@@ -22,6 +22,7 @@ namespace lockstep {
 /// Thread safety: none; use it on its executor only.
 class task_group {
  public:
+  /// Starts empty. All coroutines of the group run on `executor`.
   explicit task_group(asio::any_io_executor executor);
   task_group(const task_group&) = delete;
   task_group& operator=(const task_group&) = delete;
@@ -32,6 +33,7 @@ class task_group {
   /// After cancel() the task is destroyed without having run.
   void spawn(awaitable<void> task);
 
+  /// Whether every spawned coroutine has ended.
   [[nodiscard]] bool idle() const noexcept { return state_->children.empty(); }
 
   /// Whether cancel() was called or a coroutine has thrown.

@@ -1,4 +1,4 @@
-// [building material] uncancellable: protects work that must not stop halfway, such as a change of several files.
+// uncancellable: protects work that must not stop halfway, such as a change of several files.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"

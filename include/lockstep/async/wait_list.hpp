@@ -1,5 +1,4 @@
-// [building material] wait_list: suspended coroutines in FIFO order, the primitive under every queue and condition of
-// the library.
+// wait_list: suspended coroutines in FIFO order, the primitive under every queue and condition of the library.
 //
 // A wait is stored in the waiting coroutine's frame and allocates nothing in steady state. Asio's alternatives fall
 // short: asio::experimental::channel stops accepting items after a cancelled receive and loses its items on close(),
@@ -44,12 +43,15 @@ class wait_list : detail::wait_registry::member {
     asio::cancellation_slot slot_{};
   };
 
+  /// Notified coroutines resume on `executor`.
   explicit wait_list(asio::any_io_executor executor);
   wait_list(const wait_list&) = delete;
   wait_list& operator=(const wait_list&) = delete;
   ~wait_list() { destroy_waiting(); }
 
+  /// Whether no coroutine waits. One that is notified but has not resumed yet does not count.
   [[nodiscard]] bool empty() const noexcept { return waiting_.head == nullptr; }
+  /// The executor on which notified coroutines resume.
   [[nodiscard]] const asio::any_io_executor& get_executor() const noexcept { return executor_; }
 
   /// Suspends until notified.
@@ -69,21 +71,21 @@ class wait_list : detail::wait_registry::member {
     co_return error_code();
   }
 
-  /// Like wait(), but saves a coroutine frame on hot paths. `at` must stay valid until the wait ends.
-  awaitable<void> wait_at(place& at);
+  /// Like wait(), but saves a coroutine frame on hot paths. `waiter` must stay valid until the wait ends.
+  awaitable<void> wait_at(place& waiter);
 
   /// Like wait(), but ignores cancellation. Joins use it.
   awaitable<error_code> wait_uncancellable();
 
-  /// The cheapest wait: a single coroutine frame holds both `how` and the place.
-  /// @param how  is moved into the frame. It provides:
+  /// The cheapest wait: a single coroutine frame holds both `policy` and the place.
+  /// @param policy  is moved into the frame. It provides:
   ///   - `std::uint64_t number`, which notify_up_to() compares;
   ///   - `std::optional<error_code> begin()`, called when the wait begins. A result ends the wait at once;
   ///   - `std::exception_ptr end(error_code)`, called on resumption with the code given to notify, or with
   ///     operation_aborted. It returns the exception for wait_as() to throw, or null.
   template <class How>
-  awaitable<void> wait_as(How how) {
-    return detail::initiate_wait<void(std::exception_ptr)>(start_as<How>(*this, std::move(how)));
+  awaitable<void> wait_as(How policy) {
+    return detail::initiate_wait<void(std::exception_ptr)>(start_as<How>(*this, std::move(policy)));
   }
 
   /// Resumes the longest waiting coroutine, if any. @return whether there was one.

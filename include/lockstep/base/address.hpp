@@ -1,5 +1,4 @@
-// [building material] address: an endpoint to connect to or listen on. It is a host and port, or the path of a
-// Unix-domain socket.
+// address: an endpoint to connect to or listen on. It is a host and port, or the path of a Unix-domain socket.
 #pragma once
 
 #include "lockstep/base/language.hpp"
@@ -22,6 +21,7 @@ struct address {
   std::string path;        ///< not empty: a Unix-domain socket
 
   address() = default;
+  /// A TCP endpoint. The host is neither checked nor resolved here; write an IPv6 address without brackets.
   address(std::string host_name, std::uint16_t port_number) : host(std::move(host_name)), port(port_number) {}
   /// Parses one of the three forms, such as `address("localhost:7879")`. parse() does the same without throwing.
   /// @throws invalid_argument that describes the fault: "no port in 'localhost'; write HOST:PORT".
@@ -31,12 +31,14 @@ struct address {
     if (const std::string fault = read(given); !fault.empty()) throw std::invalid_argument(fault);
   }
 
+  /// The address `unix:PATH`. No file is created until a server listens there.
   static address unix_socket(std::string socket_path) {
     address result;
     result.path = std::move(socket_path);
     return result;
   }
 
+  /// Whether this names a Unix-domain socket, so that `host` and `port` do not apply.
   [[nodiscard]] bool is_unix() const noexcept { return !path.empty(); }
   /// Whether a server here listens on all addresses of its machine. Other machines cannot connect to such an address.
   [[nodiscard]] bool is_wildcard() const noexcept { return host == "0.0.0.0" || host == "::"; }

@@ -1,4 +1,4 @@
-// [building material] The only header that knows whether lockstep runs on standalone Asio or on Boost.Asio.
+// The only header that knows whether lockstep runs on standalone Asio or on Boost.Asio.
 //
 // With LOCKSTEP_USE_BOOST_ASIO defined in every unit of a program, `lockstep::asio` is `boost::asio`, and errors have
 // Boost's types. Code that writes `lockstep::error_code`, `lockstep::system_error` and
@@ -74,8 +74,8 @@ using detail::error_library::error_code;
 using detail::error_library::system_error;
 
 /// As std::make_error_code(), in the error library of this mode.
-inline error_code generic_error(std::errc which) noexcept {
-  return {static_cast<int>(which), detail::error_library::generic_category()};
+inline error_code generic_error(std::errc code) noexcept {
+  return {static_cast<int>(code), detail::error_library::generic_category()};
 }
 
 /// An errno value in the system category.

@@ -1,5 +1,5 @@
-// [building material] buffer_donor: a reader that can give its buffer away, so that what it has received is kept
-// without a copy. A channel gives, and a log takes.
+// buffer_donor: a reader that can give its buffer away, so that what it has received is kept without a copy. A channel
+// gives, and a log takes.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -8,6 +8,7 @@
 
 namespace lockstep {
 
+/// A reader that can give its buffer away, so that a log keeps the received bytes without a copy.
 class buffer_donor {
  public:
   /// The size of the buffer that holds the last received bytes. 0: it cannot be given away now.

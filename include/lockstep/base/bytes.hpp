@@ -1,4 +1,4 @@
-// [building material] Byte spans and the growable buffer that everything else reads from and writes into.
+// Byte spans and the growable buffer that everything else reads from and writes into.
 //
 // Views do not own their bytes. A function that returns a `bytes_view` documents how long it stays valid.
 #pragma once
@@ -35,6 +35,7 @@ inline std::string_view as_text(bytes_view bytes) noexcept {
   return {reinterpret_cast<const char*>(bytes.data()), bytes.size()};
 }
 
+/// Whether the views have the same length and content, wherever they point.
 inline bool equal(bytes_view a, bytes_view b) noexcept {
   return a.size() == b.size() && (a.empty() || std::memcmp(a.data(), b.data(), a.size()) == 0);
 }
@@ -44,11 +45,14 @@ inline bool equal(bytes_view a, bytes_view b) noexcept {
 class byte_buffer {
  public:
   byte_buffer() = default;
+  /// Starts empty, with room for at least `capacity` bytes.
   explicit byte_buffer(std::size_t capacity) { reserve(capacity); }
+  /// Takes the memory of `other`, which becomes empty. Views of the bytes stay valid.
   byte_buffer(byte_buffer&& other) noexcept
       : data_(std::exchange(other.data_, nullptr)),
         size_(std::exchange(other.size_, 0)),
         capacity_(std::exchange(other.capacity_, 0)) {}
+  /// Frees this buffer's memory and takes that of `other`, which becomes empty.
   byte_buffer& operator=(byte_buffer&& other) noexcept {
     if (this == &other) return *this;
     release();
@@ -59,15 +63,23 @@ class byte_buffer {
   }
   ~byte_buffer() { release(); }
 
+  /// The first byte; valid until the next growth. It may be null while the buffer is empty.
   [[nodiscard]] std::byte* data() noexcept { return data_; }
+  /// The first byte; valid until the next growth. It may be null while the buffer is empty.
   [[nodiscard]] const std::byte* data() const noexcept { return data_; }
+  /// The number of bytes in use.
   [[nodiscard]] std::size_t size() const noexcept { return size_; }
+  /// The size up to which the buffer grows without moving its bytes.
   [[nodiscard]] std::size_t capacity() const noexcept { return capacity_; }
+  /// Whether size() is 0. The buffer may still hold memory.
   [[nodiscard]] bool empty() const noexcept { return size_ == 0; }
+  /// The bytes in use; valid until the next growth.
   [[nodiscard]] bytes_view view() const noexcept { return {data_, size_}; }
 
+  /// Sets the size to 0 and keeps the memory.
   void clear() noexcept { size_ = 0; }
 
+  /// Makes room for `capacity` bytes in all. It keeps the content, and never shrinks the buffer.
   void reserve(std::size_t capacity) {
     if (capacity > capacity_) reallocate(capacity);
   }

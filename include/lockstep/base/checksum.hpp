@@ -1,4 +1,4 @@
-// [building material] The checksum of every format: XXH3-64 (https://github.com/Cyan4973/xxHash, doc/xxhash_spec.md).
+// The checksum of every format: XXH3-64 (https://github.com/Cyan4973/xxHash, doc/xxhash_spec.md).
 //
 // Only this header calls xxHash. It prefers one-shot calls: an XXH3_state_t in a coroutine frame would be misaligned,
 // and streaming costs three to four times as much on small inputs.
@@ -58,11 +58,14 @@ inline std::uint64_t xxh3_64(std::span<const bytes_view> parts) noexcept {
 /// XXH3-64 of bytes that arrive in pieces. Its state is on the heap, so it may live in a coroutine's frame.
 class xxh3_stream {
  public:
+  /// Starts with no input. @throws std::bad_alloc if the state cannot be allocated.
   xxh3_stream() : state_(XXH3_createState(), &XXH3_freeState) {
     if (!state_) throw std::bad_alloc();
     XXH3_64bits_reset(state_.get());
   }
+  /// Hashes the next piece. The result does not depend on how the input is split.
   void add(bytes_view bytes) noexcept { XXH3_64bits_update(state_.get(), bytes.data(), bytes.size()); }
+  /// The checksum of all pieces so far. More may be added afterwards.
   [[nodiscard]] std::uint64_t result() const noexcept { return XXH3_64bits_digest(state_.get()); }
 
  private:

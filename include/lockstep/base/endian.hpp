@@ -1,4 +1,4 @@
-// [building material] Little-endian integers at unaligned addresses: every lockstep format is little-endian.
+// Little-endian integers at unaligned addresses: every lockstep format is little-endian.
 #pragma once
 
 #include "lockstep/base/language.hpp"
@@ -23,20 +23,20 @@ constexpr T byte_swapped(T value) noexcept {
 }
 }  // namespace detail
 
-/// Reads a T from `from[0, sizeof(T))`.
+/// Reads a T from `source[0, sizeof(T))`.
 template <std::unsigned_integral T>
-T load_le(const std::byte* from) noexcept {
+T load_le(const std::byte* source) noexcept {
   T value;
-  std::memcpy(&value, from, sizeof value);
+  std::memcpy(&value, source, sizeof value);
   if constexpr (sizeof(T) > 1 && std::endian::native == std::endian::big) value = detail::byte_swapped(value);
   return value;
 }
 
-/// Writes `value` to `to[0, sizeof(T))`.
+/// Writes `value` to `target[0, sizeof(T))`.
 template <std::unsigned_integral T>
-void store_le(std::byte* to, T value) noexcept {
+void store_le(std::byte* target, T value) noexcept {
   if constexpr (sizeof(T) > 1 && std::endian::native == std::endian::big) value = detail::byte_swapped(value);
-  std::memcpy(to, &value, sizeof value);
+  std::memcpy(target, &value, sizeof value);
 }
 
 }  // namespace lockstep

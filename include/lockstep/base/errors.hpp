@@ -1,5 +1,5 @@
-// [building material] The `lockstep` error category. Expected outcomes are returned as these codes; the rest is thrown
-// as system_error, which is std::system_error with standalone Asio.
+// The `lockstep` error category. Expected outcomes are returned as these codes; the rest is thrown as system_error,
+// which is std::system_error with standalone Asio.
 #pragma once
 
 #include "lockstep/base/asio_flavor.hpp"
@@ -93,6 +93,7 @@ class category final : public error_category {
 };
 }  // namespace detail
 
+/// The category of every error_code that was made from a lockstep::errc.
 inline const error_category& lockstep_category() noexcept {
   static const detail::category instance;
   return instance;
@@ -110,6 +111,7 @@ class worded_error : public system_error {
 };
 }  // namespace detail
 
+/// Lets an errc convert to an error_code implicitly.
 inline error_code make_error_code(errc value) noexcept { return {static_cast<int>(value), lockstep_category()}; }
 
 /// Returns whether `error` indicates a full disk or an exhausted quota (for which std::errc has no name). Unlike other
@@ -121,6 +123,7 @@ inline bool is_disk_full(const error_code& error) noexcept {
 
 }  // namespace lockstep
 
+/// Tells the standard library that lockstep::errc converts to an error code.
 template <>
 struct std::is_error_code_enum<lockstep::errc> : std::true_type {};
 

@@ -1,4 +1,4 @@
-// [building material] The numbers that identify nodes, leadership epochs and positions in a history.
+// The numbers that identify nodes, leadership epochs and positions in a history.
 #pragma once
 
 #include "lockstep/base/language.hpp"

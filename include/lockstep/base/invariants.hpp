@@ -1,4 +1,4 @@
-// [building material] Whether this build checks invariants.
+// Whether this build checks invariants.
 #pragma once
 
 #include "lockstep/base/language.hpp"

@@ -1,5 +1,4 @@
-// [building material] Stops a compilation without C++20 at one clear line, instead of thousands about <span> and
-// concepts.
+// Stops a compilation without C++20 at one clear line, instead of thousands about <span> and concepts.
 //
 // Headers that include no other lockstep header include this one first. The library needs g++ 12 or clang 14 or newer,
 // and -std=c++20. CMake's target lockstep::lockstep and Conan set that flag; pkg-config does not.

@@ -1,11 +1,4 @@
-// [building material] map_view: reads a sorted map as it was at one moment, in pieces, while the map changes.
-//
-//   map_view<std::map<std::string, int>> view(map);
-//   view.before_change(key, old_value);      // the map's owner calls this before each change
-//   while (view.read([&](const std::string& key, int value) { ...; return has_room(); })) co_await store_piece();
-//
-// Creating a view copies nothing. An entry is copied only if it changes before it was read. state/cow_map.hpp is a map
-// that calls before_change() by itself.
+// map_view: reads a sorted map as it was at one moment, in pieces, while the map changes.
 #pragma once
 
 #include "lockstep/base/language.hpp"
@@ -16,6 +9,17 @@
 
 namespace lockstep {
 
+/// Reads a sorted map as it was at one moment, in pieces, while the map changes.
+///
+/// @code
+/// map_view<std::map<std::string, int>> view(map);
+/// view.before_change(key, old_value);      // the map's owner calls this before each change
+/// while (view.read([&](const std::string& key, int value) { ...; return has_room(); })) co_await store_piece();
+/// @endcode
+///
+/// Creating a view copies nothing. An entry is copied only if it changes before it was read. state/cow_map.hpp is a map
+/// that calls before_change() by itself.
+///
 /// Thread safety: none.
 template <class Map>
 class map_view {
@@ -23,10 +27,10 @@ class map_view {
   using key_type = typename Map::key_type;
   using mapped_type = typename Map::mapped_type;
 
-  /// @param of  must outlive the view.
-  explicit map_view(const Map& of) : map_(of), changed_(of.key_comp()) {}
+  /// @param map  must outlive the view.
+  explicit map_view(const Map& map) : map_(map), changed_(map.key_comp()) {}
   /// Leaves out the keys before `first`.
-  map_view(const Map& of, key_type first) : map_(of), changed_(of.key_comp()), bound_(std::move(first)) {}
+  map_view(const Map& map, key_type first) : map_(map), changed_(map.key_comp()), bound_(std::move(first)) {}
 
   /// @param old  the key's present value; null if the key is absent.
   template <class Key>

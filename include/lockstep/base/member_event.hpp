@@ -1,4 +1,4 @@
-// [building material] member_event: what the member of any group reports.
+// member_event: what the member of any group reports.
 #pragma once
 
 #include <cstdint>

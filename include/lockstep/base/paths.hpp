@@ -1,4 +1,4 @@
-// [building material] paths: file names that all blocks share. Text only; nothing here touches a file system.
+// paths: file names that all blocks share. Text only; nothing here touches a file system.
 #pragma once
 
 #include "lockstep/base/language.hpp"
@@ -13,6 +13,7 @@ inline constexpr std::string_view temporary_suffix = ".tmp";
 /// The file that a process locks to own a directory.
 inline constexpr std::string_view lock = "LOCK";
 
+/// Returns `directory/name`, without normalising either part.
 inline std::string join(const std::string& directory, std::string_view name) {
   return directory + "/" + std::string(name);
 }

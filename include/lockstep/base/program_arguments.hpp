@@ -1,4 +1,4 @@
-// [building material] program_arguments: the command line of a small program, as run(argc, argv, work) passes it on.
+// program_arguments: the command line of a small program, as run(argc, argv, work) passes it on.
 #pragma once
 
 #include <charconv>
@@ -19,13 +19,13 @@ struct program_arguments : std::vector<std::string> {
   /// Whether `word` is the only argument.
   [[nodiscard]] bool is(std::string_view word) const { return size() == 1 && front() == word; }
 
-  /// Parses the argument at index `at`, counted from 0.
+  /// Parses the argument at index `index`, counted from 0.
   /// @throws invalid_argument if it is missing or is not a number of this type.
   template <class Number = std::uint64_t>
-  [[nodiscard]] Number number(std::size_t at) const {
-    const std::string expected = "argument " + std::to_string(at + 1) + " must be a number";
-    if (at >= size()) throw std::invalid_argument(expected + ", and is missing");
-    const std::string& text = (*this)[at];
+  [[nodiscard]] Number number(std::size_t index) const {
+    const std::string expected = "argument " + std::to_string(index + 1) + " must be a number";
+    if (index >= size()) throw std::invalid_argument(expected + ", and is missing");
+    const std::string& text = (*this)[index];
     Number value{};
     const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
     if (error != std::errc() || end != text.data() + text.size()) {

@@ -1,5 +1,5 @@
-// [building material] splitmix64 (Steele, Lea, Flood, "Fast Splittable Pseudorandom Number Generators", OOPSLA 2014):
-// randomness that is the same with every compiler and standard library. Not for secrets.
+// splitmix64 (Steele, Lea, Flood, "Fast Splittable Pseudorandom Number Generators", OOPSLA 2014): randomness that is
+// the same with every compiler and standard library. Not for secrets.
 #pragma once
 
 #include "lockstep/base/language.hpp"

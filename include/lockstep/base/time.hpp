@@ -1,4 +1,4 @@
-// [building material] Time as the pure cores see it: a number that the driver passes in.
+// Time as the pure cores see it: a number that the driver passes in.
 #pragma once
 
 #include "lockstep/base/language.hpp"

@@ -56,23 +56,29 @@ struct value_as {};
 template <class T>
 class transient {
  public:
+  /// The value, which may be changed even through a const field.
   T& operator*() const noexcept { return value_; }
+  /// Reaches the value's members, which may be changed even through a const field.
   T* operator->() const noexcept { return &value_; }
 
  private:
   mutable T value_{};
 };
 
+/// Encodes a transient field as an empty struct.
 template <class T>
 struct value_as<transient<T>> {
+  /// Stands for the field in the encoding.
   struct nothing {};
+  /// Leaves the value out.
   static nothing to(const transient<T>&) noexcept { return {}; }
+  /// Gives a decoded field its default value.
   static transient<T> from(nothing) { return {}; }
 };
 
-/// Appends `value` to `to`.
+/// Appends `value` to `output`.
 template <class T>
-void write_value(byte_buffer& to, const T& value);
+void write_value(byte_buffer& output, const T& value);
 
 /// @return the encoding of `value`.
 template <class T>
@@ -82,9 +88,9 @@ template <class T>
   return bytes;
 }
 
-/// @return nothing unless `from` is exactly the encoding of a T, or of an earlier version of T.
+/// @return nothing unless `input` is exactly the encoding of a T, or of an earlier version of T.
 template <class T>
-std::optional<T> read_value(bytes_view from);
+std::optional<T> read_value(bytes_view input);
 
 // --- implementation
 
@@ -417,13 +423,13 @@ class value_reader {
 }  // namespace detail
 
 template <class T>
-void write_value(byte_buffer& to, const T& value) {
-  detail::value_writer(to).write<detail::value_depth::outermost>(value);
+void write_value(byte_buffer& output, const T& value) {
+  detail::value_writer(output).write<detail::value_depth::outermost>(value);
 }
 
 template <class T>
-std::optional<T> read_value(bytes_view from) {
-  detail::value_reader reader(from);
+std::optional<T> read_value(bytes_view input) {
+  detail::value_reader reader(input);
   std::optional<T> value;
   if constexpr (detail::value_converted<T> || !detail::has_default_value<T>) {
     reader.read_new<T, detail::value_depth::outermost>([&](T&& made) { value.emplace(std::move(made)); });

@@ -1,5 +1,5 @@
-// [building material] The messages and pure decisions of catch-up: the answer to a subscription, the search for a
-// divergence, and the follower's lag. The drivers are catchup/source.hpp and catchup/follower.hpp.
+// The messages and pure decisions of catch-up: the answer to a subscription, the search for a divergence, and the
+// follower's lag. The drivers are catchup/source.hpp and catchup/follower.hpp.
 //
 //   follower                           source
 //   subscribe(have, base, mode)  -->   decides by the chain at have.index:
@@ -81,11 +81,13 @@ template <std::size_t N>
 struct words {
   std::array<std::uint64_t, N> values{};
 
+  /// Returns the payload: each word as eight little-endian bytes.
   [[nodiscard]] std::array<std::byte, 8 * N> encode() const noexcept {
     std::array<std::byte, 8 * N> bytes;
     for (std::size_t i = 0; i < N; ++i) store_le(bytes.data() + 8 * i, values[i]);
     return bytes;
   }
+  /// Returns nothing unless `bytes` has exactly N words.
   static std::optional<words> decode(bytes_view bytes) noexcept {
     if (bytes.size() != 8 * N) return std::nullopt;
     words result;
@@ -94,16 +96,19 @@ struct words {
   }
 };
 
+/// A follower's first message: where its log ends, and how it wants the records after that.
 struct subscribe_message {
   position have;     ///< the follower's last durable record
   index_t base = 0;  ///< the follower's base; it can answer probes from this index on
   catchup::mode mode = mode::push;
   std::uint64_t max_frame_bytes = 0;  ///< the largest frame that the follower accepts
 
+  /// Returns the frame's payload as an array of bytes.
   [[nodiscard]] auto encode() const noexcept {
     return words<6>{{have.epoch, have.index, have.chain, base, static_cast<std::uint64_t>(mode), max_frame_bytes}}
         .encode();
   }
+  /// Parses a frame's payload. Returns nothing if it is malformed.
   static std::optional<subscribe_message> decode(bytes_view bytes) noexcept;
 };
 
@@ -111,24 +116,32 @@ struct subscribe_message {
 struct position_message {
   lockstep::position position;
 
+  /// Returns the frame's payload as an array of bytes.
   [[nodiscard]] auto encode() const noexcept {
     return words<3>{{position.epoch, position.index, position.chain}}.encode();
   }
+  /// Parses a frame's payload. Returns nothing if it is malformed.
   static std::optional<position_message> decode(bytes_view bytes) noexcept;
 };
 
+/// Asks the follower for its position at `index`, during the search for a divergence.
 struct probe_message {
   index_t index = 0;
 
+  /// Returns the frame's payload as an array of bytes.
   [[nodiscard]] auto encode() const noexcept { return words<1>{{index}}.encode(); }
+  /// Parses a frame's payload. Returns nothing if it is malformed.
   static std::optional<probe_message> decode(bytes_view bytes) noexcept;
 };
 
+/// A follower's request for the next records, in pull mode.
 struct fetch_message {
   std::uint64_t max_bytes = 0;
   std::uint64_t wait_ns = 0;  ///< long poll: how long the source may wait for records before it answers
 
+  /// Returns the frame's payload as an array of bytes.
   [[nodiscard]] auto encode() const noexcept { return words<2>{{max_bytes, wait_ns}}.encode(); }
+  /// Parses a frame's payload. Returns nothing if it is malformed.
   static std::optional<fetch_message> decode(bytes_view bytes) noexcept;
 };
 
@@ -138,9 +151,11 @@ struct diverged_message {
   position common;
   epoch_t source_epoch = 0;  ///< the source's last epoch; a stale source must not truncate a follower
 
+  /// Returns the frame's payload as an array of bytes.
   [[nodiscard]] auto encode() const noexcept {
     return words<4>{{common.epoch, common.index, common.chain, source_epoch}}.encode();
   }
+  /// Parses a frame's payload. Returns nothing if it is malformed.
   static std::optional<diverged_message> decode(bytes_view bytes) noexcept;
 };
 
@@ -152,9 +167,11 @@ struct snapshot_message {
   index_t differs_from = 0;
   epoch_t source_epoch = 0;  ///< as in diverged_message
 
+  /// Returns the frame's payload as an array of bytes.
   [[nodiscard]] auto encode() const noexcept {
     return words<6>{{upto.epoch, upto.index, upto.chain, size, differs_from, source_epoch}}.encode();
   }
+  /// Parses a frame's payload. Returns nothing if it is malformed.
   static std::optional<snapshot_message> decode(bytes_view bytes) noexcept;
 };
 
@@ -163,7 +180,9 @@ struct progress_message {
   std::uint64_t name = 0;  ///< see snapshot_image; 0: it has nothing that could be continued
   std::uint64_t received = 0;
 
+  /// Returns the frame's payload as an array of bytes.
   [[nodiscard]] auto encode() const noexcept { return words<2>{{name, received}}.encode(); }
+  /// Parses a frame's payload. Returns nothing if it is malformed.
   static std::optional<progress_message> decode(bytes_view bytes) noexcept;
 };
 
@@ -172,9 +191,11 @@ struct heartbeat_message {
   position last;               ///< the source's last record that followers can have
   std::uint64_t clock_ns = 0;  ///< the source's wall clock; only differences are used
 
+  /// Returns the frame's payload as an array of bytes.
   [[nodiscard]] auto encode() const noexcept {
     return words<4>{{last.epoch, last.index, last.chain, clock_ns}}.encode();
   }
+  /// Parses a frame's payload. Returns nothing if it is malformed.
   static std::optional<heartbeat_message> decode(bytes_view bytes) noexcept;
 };
 
@@ -183,7 +204,9 @@ struct failed_message {
   std::uint64_t code = 0;  ///< a lockstep::errc; 0 when it was an error of another kind
   index_t at = 0;          ///< the record that would have been next; 0 when there was none
 
+  /// Returns the frame's payload as an array of bytes.
   [[nodiscard]] auto encode() const noexcept { return words<2>{{code, at}}.encode(); }
+  /// Parses a frame's payload. Returns nothing if it is malformed.
   static std::optional<failed_message> decode(bytes_view bytes) noexcept;
 };
 
@@ -192,9 +215,11 @@ struct copy_request {
   position before;
   std::uint64_t max_frame_bytes = 0;
 
+  /// Returns the frame's payload as an array of bytes.
   [[nodiscard]] auto encode() const noexcept {
     return words<4>{{before.epoch, before.index, before.chain, max_frame_bytes}}.encode();
   }
+  /// Parses a frame's payload. Returns nothing if it is malformed.
   static std::optional<copy_request> decode(bytes_view bytes) noexcept;
 };
 
@@ -230,6 +255,7 @@ enum class answer {
   snapshot_required,  ///< the records that the follower needs are compacted, or the logs share no record
 };
 
+/// The result of decide(): the answer, and the indexes that the source needs to act on it.
 struct decision {
   catchup::answer answer = answer::accept;
   index_t lowest = 0;        ///< search: the first index that both still know
@@ -239,9 +265,9 @@ struct decision {
 
 /// Decides from the chain at the follower's position.
 /// @param base, last  the first position that the source knows, and its last record that followers can have.
-/// @param own         the source's position at subscription.have.index; nothing when it has none there.
+/// @param source_position         the source's position at subscription.have.index; nothing when it has none there.
 decision decide(const subscribe_message& subscription, const position& base, const position& last,
-                const std::optional<position>& own) noexcept;
+                const std::optional<position>& source_position) noexcept;
 
 /// Measures a follower's lag by the source's clock. The lag is correct while the source is idle, and is never negative,
 /// even if the two machines' clocks differ or jump.
@@ -264,6 +290,7 @@ class lag_tracker {
   /// dropped, and the result can be too low by 1/30 of the greatest lag.
   [[nodiscard]] time behind_for() const noexcept { return count_ == 0 ? time(0) : passed_ - samples_[0].when; }
 
+  /// The source's last index, as of its last heartbeat.
   [[nodiscard]] index_t source_last() const noexcept { return source_last_; }
 
   static constexpr std::size_t most_samples = 64;

@@ -1,4 +1,4 @@
-// [building material] A follower's options, events and state.
+// A follower's options, events and state.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"
@@ -19,6 +19,7 @@ enum class repair {
   save_and_truncate,
 };
 
+/// Selects how a follower gets records, and what it does when its log has diverged.
 struct follower_options {
   follower_options() {}
 
@@ -37,8 +38,8 @@ class follower_events {
  public:
   virtual ~follower_events() = default;
 
-  /// The source continues after `have`. Its last record is `source_last`.
-  virtual void subscribed(const position& have, index_t source_last) { (void)have, (void)source_last; }
+  /// The source continues after `last`. Its last record is `source_last`.
+  virtual void subscribed(const position& last, index_t source_last) { (void)last, (void)source_last; }
   /// Records first..last were verified and staged, but are not yet durable. Not called for a partly rejected batch.
   virtual void received(index_t first, index_t last, std::size_t bytes) { (void)first, (void)last, (void)bytes; }
   /// A fetch is about to be sent (pull).
@@ -46,7 +47,7 @@ class follower_events {
   /// A heartbeat has named the source's last record. In pull mode it also answers a fetch that found nothing.
   virtual void heartbeat_heard(index_t source_last) { (void)source_last; }
   /// Called when all records that the source had at its last heartbeat have become durable here.
-  virtual void caught_up(const position& at) { (void)at; }
+  virtual void caught_up(const position& last) { (void)last; }
   /// Asks whether to follow a source whose last record has an older epoch than this log's. If not, run() throws
   /// errc::stale_epoch.
   virtual bool follows_older_source() { return false; }
@@ -72,10 +73,10 @@ class follower_events {
     (void)common, (void)first_lost, (void)last_lost, (void)saved_to;
     co_return;
   }
-  /// The source sends a snapshot of `size` bytes in place of the records up to `upto`. Throw to reject it.
+  /// The source sends a snapshot of `size` bytes in place of the records up to `last`. Throw to reject it.
   /// Discard an earlier snapshot that did not end.
-  virtual awaitable<void> snapshot_begin(position upto, std::uint64_t size) {
-    (void)upto, (void)size;
+  virtual awaitable<void> snapshot_begin(position last, std::uint64_t size) {
+    (void)last, (void)size;
     throw system_error(errc::snapshot_required, "this follower takes no snapshots");
     co_return;
   }
@@ -83,7 +84,8 @@ class follower_events {
   /// Keep the chunks for as long as its name is not 0, or clear it while run() receives no snapshot.
   virtual catchup::progress_message* partial_snapshot() { return nullptr; }
   /// Is called in place of snapshot_begin(). The next chunk continues those of an earlier connection.
-  virtual void snapshot_resumed(const position& upto) { (void)upto; }
+  virtual void snapshot_resumed(const position& last) { (void)last; }
+  /// Receives the next bytes of the snapshot, in order. The default discards them.
   virtual awaitable<void> snapshot_chunk(bytes_view bytes) {
     (void)bytes;
     co_return;

@@ -1,14 +1,4 @@
-// [building material] open_or_mend: opens a node's files at its start, and repairs them from other nodes if they are
-// damaged.
-//
-//   mend_options<real::env> options("/var/lib/me");
-//   options.sources["the leader"] = [&] { return dial_channel(env, leader, hello, 1s); };
-//   const open_attempt attempt = [&] { return open_my_files(); };
-//   co_await open_or_mend(env, options, attempt);
-//
-// It replaces damaged records in place, by the copies of any source. If that is not enough, and enough sources have all
-// that this node needs, it moves the files to DIR/damaged-N: the node starts empty, and catches up. Nothing is deleted.
-// A fixed leader asks the followers that connect to it instead. log/scrubber.hpp repairs a log that is open.
+// open_or_mend: opens a node's files at its start, and repairs them from other nodes if they are damaged.
 #pragma once
 
 #include "lockstep/async/task_group.hpp"
@@ -26,9 +16,11 @@ namespace lockstep {
 /// Opens the files. If they are damaged, it closes them again and returns the error. It throws all other errors.
 using open_attempt = std::function<awaitable<std::exception_ptr>()>;
 
+/// Tells open_or_mend() which files to repair, and which nodes may supply copies.
 template <environment Env>
 struct mend_options {
-  explicit mend_options(std::string of) : directory(std::move(of)) {}
+  /// Sets `directory`. Nothing is repaired until `sources` or `asks_followers` is set too.
+  explicit mend_options(std::string path) : directory(std::move(path)) {}
 
   std::string directory;                  ///< holds `log`; the caller has locked it
   std::vector<std::string> names{"log"};  ///< what is moved away, in this order
@@ -46,7 +38,7 @@ struct mend_options {
   std::optional<address> serves_at;
   channel_options hello;  ///< the identity for that, and the purpose that it serves
   /// For a fixed leader, which has no `sources`: it asks the followers that connect to `serves_at` for the damaged
-  /// records. Its files are never moved away. The patience should outlast the followers' backoff.
+  /// records. Its files are never moved away. `patience` should outlast the followers' backoff.
   bool asks_followers = false;
   /// If set, it runs first on each such connection, for the program's own greeting. It throws to refuse the peer.
   std::function<awaitable<void>(basic_channel<Env>&)> greet;
@@ -59,9 +51,9 @@ struct mend_options {
 
 /// Connects, and completes the handshake: a source for mend_options.
 template <environment Env>
-awaitable<std::unique_ptr<basic_channel<Env>>> dial_channel(Env& env, address where, channel_options hello,
+awaitable<std::unique_ptr<basic_channel<Env>>> dial_channel(Env& env, address endpoint, channel_options hello,
                                                             duration connect_timeout) {
-  auto stream = co_await env.connect(where, connect_timeout);
+  auto stream = co_await env.connect(endpoint, connect_timeout);
   auto over = std::make_unique<basic_channel<Env>>(env, std::move(stream), std::move(hello));
   (void)co_await over->handshake();
   co_return over;
@@ -70,13 +62,13 @@ awaitable<std::unique_ptr<basic_channel<Env>>> dial_channel(Env& env, address wh
 /// Supplies the records of `log` to a leader with mend_options::asks_followers, until the connection ends. A
 /// basic_follower does that by itself. @throws system_error with the reason for the end.
 template <environment Env>
-awaitable<void> supply_copies(Env& /*env*/, const basic_append_log<Env>& log, basic_channel<Env>& to) {
+awaitable<void> supply_copies(Env& /*env*/, const basic_append_log<Env>& log, basic_channel<Env>& leader) {
   for (;;) {
-    const frame_view frame = co_await to.receive();
+    const frame_view frame = co_await leader.receive();
     const bool is_request = frame.kind == static_cast<std::uint8_t>(catchup::message::copy_request);
     const auto asked = detail::decode_catchup<catchup::copy_request>(frame.payload, "copy request", is_request);
-    const byte_buffer copy = detail::encoded_copy(log.directory(), log.acked().index, to, asked);
-    co_await to.send(static_cast<std::uint8_t>(catchup::message::copy), 0, copy.view());
+    const byte_buffer copy = detail::encoded_copy(log.directory(), log.acked().index, leader, asked);
+    co_await leader.send(static_cast<std::uint8_t>(catchup::message::copy), 0, copy.view());
   }
 }
 
@@ -271,8 +263,20 @@ class log_mender {
 }  // namespace detail
 
 /// Calls `attempt` until it has opened the files. Intact files cost one call, and no connection.
+///
+/// @code
+/// mend_options<real::env> options("/var/lib/me");
+/// options.sources["the leader"] = [&] { return dial_channel(env, leader, hello, 1s); };
+/// const open_attempt attempt = [&] { return open_my_files(); };
+/// co_await open_or_mend(env, options, attempt);
+/// @endcode
+///
+/// It replaces damaged records in place, by the copies of any source. If that is not enough, and enough sources have
+/// all that this node needs, it moves the files to DIR/damaged-N: the node starts empty, and catches up. Nothing is
+/// deleted. A fixed leader asks the followers that connect to it instead. log/scrubber.hpp repairs a log that is open.
+///
 /// @return the number of repairs.
-/// @throws the damage that `attempt` has returned, if no source helps within the patience; what `attempt` throws; the
+/// @throws the damage that `attempt` has returned, if no source helps within `patience`; what `attempt` throws; the
 ///   file system's error.
 template <environment Env>
 awaitable<std::uint64_t> open_or_mend(Env& env, const mend_options<Env>& options, const open_attempt& attempt) {

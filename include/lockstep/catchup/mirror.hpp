@@ -1,10 +1,4 @@
 // mirror(): keeps a log equal to one in another process, from the first copy on, and through lost connections.
-//
-//   catchup_source source(env, log);
-//   co_await serve(env, where, served_as("log", source));   // at the original
-//   co_await catchup::mirror(env, copy, where);             // at the copy
-//
-// catchup/follower.hpp has the guarantees. Read the copy with a cursor; no other code may change it.
 #pragma once
 
 #include "lockstep/base/member_event.hpp"
@@ -18,6 +12,7 @@
 
 namespace lockstep::catchup {
 
+/// A follower's options, with the names under which the source is served.
 struct mirror_options : follower_options {
   // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
   mirror_options() {}
@@ -69,6 +64,15 @@ inline bool needs_operator(const error_code& error) {
 namespace lockstep::catchup {
 
 /// Follows the log at `source` until it is cancelled. It waits out an absent or failing source, and a full disk.
+///
+/// @code
+/// catchup_source source(env, log);
+/// co_await serve(env, where, served_as("log", source));   // at the original
+/// co_await catchup::mirror(env, copy, where);             // at the copy
+/// @endcode
+///
+/// basic_follower has the guarantees. Read the copy with a cursor; no other code may change it.
+///
 /// @param log  must stay open until this has ended.
 /// @throws system_error if an operator must act: diverged, stale_epoch or snapshot_required (docs/catchup.md);
 ///   wrong_cluster or unknown_method: that address serves no such log; record_too_large, frame_too_large; log_failed.

@@ -1,27 +1,4 @@
-// [building material] source: ships a log to followers. The protocol and its decisions are in catchup/core.hpp.
-//
-//   catchup_source source(env, log);
-//   // for each accepted and handshaken connection:
-//   co_await source.serve(channel);
-//
-// Guarantees:
-// - A follower receives exactly the records after the position that it presented, in order and with this log's bytes.
-//   Nothing is skipped silently.
-// - A follower whose history has diverged receives the last common position.
-// - A follower that needs compacted records receives the latest snapshot, announced as such.
-// - So does a follower that shares no record with this log. If there is no snapshot and this log holds its whole
-//   history, that follower starts again with an empty log.
-// - When a follower has rejected a record and subscribes again, the source verifies its own copy. If that is damaged,
-//   source_options::scrubber repairs it, or the follower receives a snapshot that covers it.
-// - Nothing that a follower sends changes this log's records or stops other followers.
-//
-// Limits:
-// - The source does not wait for followers. The program decides on retention and quorums, using followers().
-// - It trusts a follower's acknowledgements.
-// - It verifies only the first record of each subscription; the follower verifies all.
-// - An interrupted snapshot resumes only if the snapshot_provider has named and kept it.
-// - A follower that does not read holds one batch and the channel's queue in memory, until the channel's idle_timeout
-//   or until the program disconnects it.
+// source: ships a log to followers. The protocol and its decisions are in catchup/core.hpp.
 #pragma once
 
 #include "lockstep/catchup/detail/channel_argument.hpp"
@@ -35,12 +12,41 @@
 
 namespace lockstep {
 
+/// Ships a log to followers.
+///
+/// @code
+/// catchup_source source(env, log);
+/// // for each accepted and handshaken connection:
+/// co_await source.serve(channel);
+/// @endcode
+///
+/// Guarantees:
+/// - A follower receives exactly the records after the position that it presented, in order and with this log's bytes.
+///   Nothing is skipped silently.
+/// - A follower whose history has diverged receives the last common position.
+/// - A follower that needs compacted records receives the latest snapshot, announced as such.
+/// - So does a follower that shares no record with this log. If there is no snapshot and this log holds its whole
+///   history, that follower starts again with an empty log.
+/// - When a follower has rejected a record and subscribes again, the source verifies its own copy. If that is damaged,
+///   source_options::scrubber repairs it, or the follower receives a snapshot that covers it.
+/// - Nothing that a follower sends changes this log's records or stops other followers.
+///
+/// Limits:
+/// - The source does not wait for followers. The program decides on retention and quorums, using followers().
+/// - It trusts a follower's acknowledgements.
+/// - It verifies only the first record of each subscription; the follower verifies all.
+/// - An interrupted snapshot resumes only if the snapshot_provider has named and kept it.
+/// - A follower that does not read holds one batch and the channel's queue in memory, until the channel's idle_timeout
+///   or until the program disconnects it.
+///
 /// Serves any number of followers. The log, the environment and the snapshot provider must outlive it.
 /// Every serve() must end before the destructor, unless the executor never runs again.
 /// Thread safety: none; everything on the environment's executor.
 template <environment Env>
 class basic_source {
  public:
+  /// Without `snapshots`, the source cannot serve a follower whose next records are compacted, unless that follower is
+  /// new.
   basic_source(Env& env, basic_append_log<Env>& log, source_options options = {},
                snapshot_provider* snapshots = nullptr)
       : followers_(std::make_shared<std::list<follower_status>>()), parts_{env, log, options, snapshots} {}

@@ -1,4 +1,4 @@
-// [building material] A source's options, its snapshot provider and the status of its followers.
+// A source's options, its snapshot provider and the status of its followers.
 #pragma once
 
 #include "lockstep/catchup/core.hpp"
@@ -14,6 +14,7 @@ namespace lockstep {
 
 struct follower_status;
 
+/// Selects which records a source ships, in what batches, and how it reports acknowledgements.
 struct source_options {
   source_options() {}
 
@@ -27,7 +28,7 @@ struct source_options {
   std::function<void(const follower_status&)> on_ack;
   /// Repairs this log from the followers. It must run, and outlive the source.
   log_repairs* scrubber = nullptr;
-  /// Whether this log has all that its node has acknowledged; empty: always. See catchup/mend.hpp.
+  /// Whether this log has all that its node has acknowledged; empty: always. See open_or_mend().
   std::function<bool()> is_complete;
   /// pull: whether writers wait for the followers. An empty fetch then waits for a heartbeat interval. Empty: never.
   std::function<bool()> awaits_acks;

@@ -1,5 +1,5 @@
-// [building material] A part of lockstep/compiled.hpp: the environment, frames, rpc, the log and catch-up. Also the
-// configurations, sessions and change feeds of Raft, which a program can use without a node.
+// A part of lockstep/compiled.hpp: the environment, frames, rpc, the log and catch-up. Also the configurations,
+// sessions and change feeds of Raft, which a program can use without a node.
 #pragma once
 
 #include "lockstep/catchup.hpp"

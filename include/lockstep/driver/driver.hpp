@@ -1,4 +1,4 @@
-// [building material] driver: runs a pure core. Election, membership, sequencer and Raft all use it.
+// driver: runs a pure core. Election, membership, sequencer and Raft all use it.
 //
 // A core takes an input and returns effects. The core's host (a node) knows how to carry the effects out. The driver
 // decides when:

@@ -1,5 +1,4 @@
-// [building material] alarm: one timer for many deadlines. The owner stores the deadlines, and checks them when the
-// alarm calls it.
+// alarm: one timer for many deadlines. The owner stores the deadlines, and checks them when the alarm calls it.
 #pragma once
 
 #include "lockstep/async/gate.hpp"

@@ -1,4 +1,4 @@
-// [building material] Queries and raises the process's limit on open files and connections.
+// Queries and raises the process's limit on open files and connections.
 #pragma once
 
 #include <fcntl.h>

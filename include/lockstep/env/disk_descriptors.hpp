@@ -1,6 +1,5 @@
-// [building material] descriptor: owns a file descriptor. While a directory is locked, the process keeps a few
-// descriptors in reserve. A log briefly needs one for each new segment, and can then still write when connections have
-// used up all others.
+// descriptor: owns a file descriptor. While a directory is locked, the process keeps a few descriptors in reserve. A
+// log briefly needs one for each new segment, and can then still write when connections have used up all others.
 #pragma once
 
 #include <fcntl.h>

@@ -1,4 +1,4 @@
-// [building material] disk_threads: the few threads that run blocking disk calls for real::env.
+// disk_threads: the few threads that run blocking disk calls for real::env.
 #pragma once
 
 #include <condition_variable>
@@ -14,15 +14,18 @@ namespace lockstep::real {
 /// Thread safety: any thread may submit. The destructor runs the remaining jobs and joins the threads.
 class disk_threads {
  public:
+  /// A queued call. Its submitter keeps it alive until it has run.
   struct job {
     void (*run)(job*) = nullptr;  ///< called once on a disk thread; the job may be gone when it returns
     job* next = nullptr;
   };
 
+  /// Starts no thread yet.
   explicit disk_threads(std::size_t count);
   disk_threads(const disk_threads&) = delete;
   disk_threads& operator=(const disk_threads&) = delete;
   ~disk_threads();
+  /// Queues a job and returns without waiting for it.
   void submit(job* added);
 
  private:

@@ -1,5 +1,4 @@
-// [building material] The interface through which real::env encrypts connections (env_options::encryption).
-// lockstep/tls.hpp implements it.
+// The interface through which real::env encrypts connections (env_options::encryption). lockstep/tls.hpp implements it.
 #pragma once
 
 #include "lockstep/base/asio_flavor.hpp"
@@ -32,8 +31,9 @@ class encrypted_socket {
   /// Completes when both sides are authenticated.
   virtual void shake_hands(completion done) = 0;
   /// The buffer must stay valid until completion. The end of the connection is reported as asio::error::eof.
-  virtual void read_some(asio::mutable_buffer into, completion done) = 0;
-  virtual void write_some(asio::const_buffer from, completion done) = 0;
+  virtual void read_some(asio::mutable_buffer buffer, completion done) = 0;
+  /// Encrypts and sends some of `buffer`, which must stay valid until `done` gets the count.
+  virtual void write_some(asio::const_buffer buffer, completion done) = 0;
 
   enum class operation : std::uint8_t { handshake, read, write };
   /// Ends that pending operation with operation_aborted. The default ends the others too.
@@ -42,6 +42,7 @@ class encrypted_socket {
     socket().cancel(ignored);
   }
 
+  /// The underlying socket. Reading or writing it directly bypasses the encryption.
   [[nodiscard]] virtual detail::generic_socket& socket() noexcept = 0;
   /// Returns the peer's authenticated name; empty before the handshake.
   [[nodiscard]] virtual std::string certified_name() const = 0;
@@ -51,13 +52,14 @@ class encrypted_socket {
   [[nodiscard]] virtual bool is_certified_as_node() const { return true; }
 };
 
+/// Encrypts the connections of a real::env. tls::certificates implements it.
 class encryption {
  public:
   enum class side : std::uint8_t { client, server };
 
   virtual ~encryption() = default;
   /// Wraps a new connection. Does not block.
-  virtual std::shared_ptr<encrypted_socket> begin(detail::generic_socket over, side as) = 0;
+  virtual std::shared_ptr<encrypted_socket> begin(detail::generic_socket socket, side role) = 0;
 
   /// When this program's certificate expires. The default cannot tell.
   [[nodiscard]] virtual std::optional<std::chrono::sys_seconds> expiry() { return std::nullopt; }

@@ -1,9 +1,4 @@
-// [building material] environment: the interface between the blocks and the outside world (time, randomness, network
-// and files).
-//
-// Every block that does I/O is a template `basic_x<Env>` with the alias `x = basic_x<real::env>`. `real::env`
-// (env/real.hpp) uses Asio and POSIX. A simulated environment implements the same interface from one seed.
-// A block takes an `Env&`, which must outlive it, and has no other access to the outside world.
+// environment: the interface between the blocks and the outside world (time, randomness, network and files).
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"
@@ -22,15 +17,15 @@ namespace lockstep {
 using duration = std::chrono::nanoseconds;
 /// Monotonic time, which always comes from an environment's `now()`. Only differences are meaningful.
 using time_point = std::chrono::time_point<std::chrono::steady_clock, duration>;
-/// Calendar time, for display and for retention by age. It may jump.
+/// Wall-clock time, for display and for retention by age. It may jump.
 using wall_time = std::chrono::time_point<std::chrono::system_clock, duration>;
 
-/// Returns `when + after`, clamped to the range of time_point. A deadline of time_point::max() never expires, and
+/// Returns `start + delay`, clamped to the range of time_point. A deadline of time_point::max() never expires, and
 /// neither does one computed from duration::max().
-constexpr time_point saturating_add(time_point when, duration after) noexcept {
-  if (after > duration::zero() && when > time_point::max() - after) return time_point::max();
-  if (after < duration::zero() && when < time_point::min() - after) return time_point::min();
-  return when + after;
+constexpr time_point saturating_add(time_point start, duration delay) noexcept {
+  if (delay > duration::zero() && start > time_point::max() - delay) return time_point::max();
+  if (delay < duration::zero() && start < time_point::min() - delay) return time_point::min();
+  return start + delay;
 }
 
 enum class open_mode {
@@ -85,6 +80,7 @@ concept environment_stream = std::movable<S> && requires(S stream, std::span<con
   { stream.remote_address() } -> std::same_as<std::string>;
 };
 
+/// A listening socket, which yields one stream for each incoming connection.
 template <class A>
 concept environment_acceptor = std::movable<A> && requires(A acceptor) {
   // Returns the next connection. Cancellable; errors are thrown as system_error.
@@ -104,6 +100,12 @@ concept environment_timer = requires(T timer, time_point when, duration after) {
   {timer.cancel()};
 };
 
+/// The interface between the blocks and the outside world: time, randomness, network and files.
+///
+/// Every block that does I/O is a template `basic_x<Env>` with the alias `x = basic_x<real::env>`. `real::env`
+/// (env/real.hpp) uses Asio and POSIX. A simulated environment implements the same interface from one seed.
+/// A block takes an `Env&`, which must outlive it, and has no other access to the outside world.
+///
 /// Blocks also use these optional members if the environment has them:
 /// - `bool descriptors_left(std::size_t count)`: whether `count` more files and connections can be opened now
 /// - `std::size_t descriptor_limit()`: how many can be open at once

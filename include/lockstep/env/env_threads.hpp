@@ -1,5 +1,4 @@
-// [building material] env_threads: threads that each run an io_context with a real::env, for blocks that use several
-// cores (raft/host.hpp).
+// env_threads: threads that each run an io_context with a real::env, for blocks that use several cores (raft/host.hpp).
 #pragma once
 
 #include "lockstep/env/real.hpp"

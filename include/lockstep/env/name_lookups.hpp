@@ -1,5 +1,4 @@
-// [building material] name_lookups: resolves host names concurrently, so that a lookup that hangs does not delay the
-// others.
+// name_lookups: resolves host names concurrently, so that a lookup that hangs does not delay the others.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"
@@ -28,7 +27,9 @@ namespace lockstep::real {
 /// Thread safety: none; use it on its executor only.
 class name_lookups {
  public:
+  /// One resolution, shared by all callers that asked for the same name.
   struct lookup {
+    /// Starts nothing; see name_lookups::begin().
     lookup(std::string name, std::uint16_t number) : host(std::move(name)), port(number) {}
     const std::string host;
     const std::uint16_t port;
@@ -41,6 +42,7 @@ class name_lookups {
     std::vector<std::shared_ptr<asio::steady_timer>> waiting_;
   };
 
+  /// Results are delivered on `executor`.
   explicit name_lookups(asio::any_io_executor executor);
   name_lookups(const name_lookups&) = delete;
   name_lookups& operator=(const name_lookups&) = delete;

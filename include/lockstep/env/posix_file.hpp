@@ -1,5 +1,4 @@
-// [building material] real::file, real::mapping, real::file_lock: implement the concept environment_file on POSIX
-// files.
+// real::file, real::mapping, real::file_lock: implement the concept environment_file on POSIX files.
 #pragma once
 
 #include "lockstep/base/errors.hpp"
@@ -43,10 +42,12 @@ error_code sync_directory(const std::string& path);
 class mapping {
  public:
   mapping() = default;
+  /// Leaves `other` empty. Views of its bytes stay valid.
   mapping(mapping&& other) noexcept
       : base_(std::exchange(other.base_, nullptr)),
         mapped_(std::exchange(other.mapped_, 0)),
         bytes_(std::exchange(other.bytes_, {})) {}
+  /// Unmaps this range, and takes that of `other`.
   mapping& operator=(mapping&& other) noexcept {
     if (this != &other) {
       unmap();
@@ -58,6 +59,7 @@ class mapping {
   }
   ~mapping() { unmap(); }
 
+  /// Maps `length` bytes of an open file. `offset` need not be aligned to a page.
   static mapping of(int fd, std::uint64_t offset, std::uint64_t length, error_code& ec);
 
   /// Valid until this mapping is destroyed or assigned to.
@@ -83,27 +85,37 @@ class file {
  public:
   file() = default;
 
+  /// Use env::open(), which supplies the executor and the disk threads.
   static file open(const std::string& path, open_mode mode, const asio::any_io_executor& executor, disk_threads& disk,
                    error_code& ec);
 
+  /// False for a default file, and after a failed open.
   [[nodiscard]] bool is_open() const noexcept { return fd_.is_open(); }
 
-  std::size_t pread(std::uint64_t offset, mutable_bytes into, error_code& ec) const;
+  /// Reads until `buffer` is full or the file ends. @return the number of bytes read.
+  std::size_t pread(std::uint64_t offset, mutable_bytes buffer, error_code& ec) const;
 
-  void pwrite(std::uint64_t offset, std::span<const bytes_view> from, error_code& ec) {
-    ec = write_all(fd_.get(), offset, from);
+  /// Writes all buffers to the page cache, in order. After an error, any part may have been written.
+  void pwrite(std::uint64_t offset, std::span<const bytes_view> buffers, error_code& ec) {
+    ec = write_all(fd_.get(), offset, buffers);
   }
 
-  awaitable<error_code> datasync(sync_on where);
-  awaitable<error_code> pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> from, sync_on where);
+  /// Makes the file's bytes and size durable. After an error, unsynced bytes may be lost. Not cancellable.
+  awaitable<error_code> datasync(sync_on thread);
+  /// Writes and syncs as one job. The buffers must stay valid until it completes. Not cancellable.
+  awaitable<error_code> pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> buffers, sync_on thread);
 
+  /// Cuts the file, or extends it with zeros. The new size is durable after the next datasync().
   void truncate(std::uint64_t length, error_code& ec) {
     ec = ::ftruncate(fd_.get(), static_cast<off_t>(length)) == 0 ? error_code() : detail::last_error();
   }
 
+  /// Reserves space, so that writes to this range cannot meet a full disk. The file's size stays the same.
   void allocate(std::uint64_t offset, std::uint64_t length, error_code& ec);
+  /// The length in bytes, including unsynced writes.
   [[nodiscard]] std::uint64_t size(error_code& ec) const;
 
+  /// Maps a range for reading. The mapping shows later writes, and must lie within the file when it is read.
   [[nodiscard]] real::mapping map(std::uint64_t offset, std::uint64_t length, error_code& ec) const {
     return real::mapping::of(fd_.get(), offset, length, ec);
   }
@@ -130,7 +142,9 @@ class file {
 class file_lock {
  public:
   file_lock() = default;
+  /// Takes the lock from `other` without releasing it in between.
   file_lock(file_lock&& other) noexcept : fd_(std::move(other.fd_)), holder_pid_(std::exchange(other.holder_pid_, 0)) {}
+  /// Releases this lock, and takes that of `other`.
   file_lock& operator=(file_lock&& other) noexcept {
     if (this != &other) {
       release();
@@ -141,8 +155,10 @@ class file_lock {
   }
   ~file_lock() { release(); }
 
+  /// Locks `path` exclusively, without waiting. Reports errc::log_locked if the lock is taken.
   static file_lock acquire(const std::string& path, error_code& ec);
 
+  /// Whether this object owns the lock. False if acquire() was refused.
   [[nodiscard]] bool held() const noexcept { return fd_.is_open(); }
   /// Returns the pid of the holder, which is another process if acquire() was refused; 0 if unknown.
   [[nodiscard]] long holder_pid() const noexcept { return holder_pid_; }

@@ -1,7 +1,4 @@
 // real::env: the environment on Asio sockets and timers, POSIX files and the system's randomness.
-//
-// One env serves the nodes that run on one executor. Declare it after the io_context and before the blocks.
-// If several threads run the io_context, the executor must be a strand: see docs/embedding.md.
 #pragma once
 
 #include "lockstep/base/errors.hpp"
@@ -27,6 +24,7 @@
 
 namespace lockstep::real {
 
+/// Sets the disk threads, the random seed and the encryption of a real::env.
 struct env_options {
   std::size_t disk_threads = 1;  ///< threads for blocking disk calls; use at least one for each busy log
   std::uint64_t seed = 0;        ///< seeds random(); 0 takes a seed from the system
@@ -37,6 +35,11 @@ struct env_options {
 /// One-shot timer, see environment_timer.
 class timer;
 
+/// The clock, network, disk and randomness of a real program. Every block takes one.
+///
+/// One env serves the nodes that run on one executor. Declare it after the io_context and before the blocks.
+/// If several threads run the io_context, the executor must be a strand: see docs/embedding.md.
+///
 /// See the concept `environment`. Thread safety: none; everything on its executor (the disk threads are its own).
 class env {
  public:
@@ -47,11 +50,13 @@ class env {
   using mapping = real::mapping;
   using file_lock = real::file_lock;
 
+  /// The executor's context must outlive the environment. The disk threads start with their first job.
   explicit env(asio::any_io_executor executor, env_options options = {});
   env(const env&) = delete;
   env& operator=(const env&) = delete;
   ~env();
 
+  /// The executor on which all blocks of this environment run.
   [[nodiscard]] const asio::any_io_executor& get_executor() const noexcept { return executor_; }
   /// Blocks call it in nearly every operation, so it also aborts if several threads run the executor without a strand.
   [[nodiscard]] time_point now() const noexcept {
@@ -69,25 +74,30 @@ class env {
     return now();
 #endif
   }
+  /// The system's wall clock, which may jump. Use now() for timeouts.
   [[nodiscard]] wall_time wall_now() const noexcept { return std::chrono::system_clock::now(); }
 
+  /// Returns 64 uniform bits from env_options::seed. Do not use them for secrets.
   std::uint64_t random() noexcept { return splitmix64(random_state_); }
 
   /// Tries the addresses of a name in turn. Each gets its share of the timeout, at least 250 ms.
   /// With encryption, it also completes the TLS handshake, for which the timeout starts anew.
-  awaitable<stream> connect(address where, duration timeout);
+  awaitable<stream> connect(address destination, duration timeout);
 
-  acceptor listen(const address& where, error_code& ec);
+  /// Binds `endpoint` and starts listening. With port 0, acceptor::local_address() gives the chosen port.
+  acceptor listen(const address& endpoint, error_code& ec);
 
   /// Returns env_options::encryption; null if connections are unencrypted.
   [[nodiscard]] const std::shared_ptr<encryption>& encrypted_by() const noexcept { return encryption_; }
 
+  /// Opens or creates a file, as `mode` says. A new name is durable only after sync_directory().
   file open(const std::string& path, open_mode mode, error_code& ec) {
     return file::open(path, mode, executor_, disk_, ec);
   }
 
-  /// These two return before the space of a large removed or replaced file is free; see env/space_reclaimer.hpp.
-  void rename(const std::string& from, const std::string& to, error_code& ec);
+  /// Replaces `new_path` atomically if it exists. The space of a large replaced file is freed later, in the background.
+  void rename(const std::string& old_path, const std::string& new_path, error_code& ec);
+  /// Removes a file's name. The space of a large file is freed later, in the background.
   void remove(const std::string& path, error_code& ec) { remove_file(path, content::on_disk, ec); }
   /// Like remove(), for a file that was not synced: freeing its space does not write its content to the disk.
   void discard(const std::string& path, error_code& ec) { remove_file(path, content::unsynced, ec); }
@@ -96,13 +106,19 @@ class env {
   [[nodiscard]] std::string absolute(const std::string& path) const;
   /// The space that this process may still use on the file system of `path`; empty after an error.
   [[nodiscard]] static std::optional<std::uint64_t> free_space(const std::string& path) noexcept;
+  /// Creates one directory, whose parent must exist. An existing directory is no error.
   void create_directory(const std::string& path, error_code& ec);
+  /// Returns the names of a directory's entries, without their path, in no particular order.
   std::vector<std::string> list(const std::string& path, error_code& ec);
-  awaitable<error_code> sync_directory(const std::string& path, sync_on where);
+  /// Makes the creations, renames and removals in a directory durable. Not cancellable.
+  awaitable<error_code> sync_directory(const std::string& path, sync_on thread);
 
+  /// Locks `path` exclusively, without waiting. Reports errc::log_locked if the lock is taken.
   file_lock lock(const std::string& path, error_code& ec) { return file_lock::acquire(path, ec); }
 
+  /// Whether the process can open `count` more files and connections now.
   [[nodiscard]] static bool descriptors_left(std::size_t count) noexcept { return real::descriptors_left(count); }
+  /// How many files and connections the process may have open at once (`ulimit -n`).
   [[nodiscard]] static std::size_t descriptor_limit() noexcept { return real::descriptor_limit(); }
 
  private:
@@ -123,12 +139,18 @@ class env {
   std::shared_ptr<encryption> encryption_;
 };
 
+/// A one-shot timer on the clock of env::now(); see environment_timer.
 class timer {
  public:
-  explicit timer(env& of);
-  void expires_at(time_point when);
-  void expires_after(duration after);
+  /// Set an expiry before the first wait(). The timer completes on the executor of `owner`.
+  explicit timer(env& owner);
+  /// Sets the expiry. A pending wait() ends with operation_aborted.
+  void expires_at(time_point deadline);
+  /// Like expires_at(), counted from now.
+  void expires_after(duration delay);
+  /// Ends a pending wait() with operation_aborted.
   void cancel();
+  /// Waits for the expiry. @return operation_aborted if the timer was cancelled or set again meanwhile.
   awaitable<error_code> wait();
 
  private:

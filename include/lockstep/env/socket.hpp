@@ -1,4 +1,4 @@
-// [building material] real::stream and real::acceptor: TCP and Unix-domain sockets as one type.
+// real::stream and real::acceptor: TCP and Unix-domain sockets as one type.
 #pragma once
 
 #include "lockstep/base/errors.hpp"
@@ -103,11 +103,14 @@ class stream {
   using executor_type = asio::any_io_executor;
   using lowest_layer_type = detail::generic_socket;
 
+  /// Takes over a connected socket. Programs get their streams from env::connect() and acceptor::accept().
   explicit stream(detail::generic_socket socket);
 
   /// Enables encryption. Call it before the first read or write.
-  void encrypt(encryption& by, encryption::side as);
+  void encrypt(encryption& provider, encryption::side role);
+  /// Whether encrypt() was called. The handshake may still be pending.
   [[nodiscard]] bool is_encrypted() const noexcept { return encrypted_ != nullptr; }
+  /// The encrypting layer; null for a plain stream.
   [[nodiscard]] const std::shared_ptr<encrypted_socket>& encrypted() const noexcept { return encrypted_; }
   /// @throws system_error: the peer is not trusted, or does not trust this side.
   awaitable<void> shake_hands();
@@ -120,16 +123,21 @@ class stream {
   /// Returns the peer's authenticated name; empty without encryption.
   [[nodiscard]] std::string certified_name() const { return encrypted_ ? encrypted_->certified_name() : std::string(); }
 
+  /// The executor on which reads and writes complete.
   [[nodiscard]] executor_type get_executor() { return lowest_layer().get_executor(); }
+  /// The Asio socket, below any encryption.
   [[nodiscard]] lowest_layer_type& lowest_layer() noexcept { return encrypted_ ? encrypted_->socket() : socket_; }
+  /// The socket's descriptor, which the stream still owns.
   [[nodiscard]] int native_handle() { return lowest_layer().native_handle(); }
 
   // The return types are explicit: to deduce them, a check of environment_stream would instantiate both operations.
+  /// Reads the bytes that have arrived, or waits for some, as Asio's AsyncReadStream requires.
   template <class Buffers, class Token>
   auto async_read_some(const Buffers& buffers, Token&& token)
       -> decltype(asio::async_initiate<Token, signature>(std::declval<start_read>(), token, buffers)) {
     return asio::async_initiate<Token, signature>(start_read{this}, token, buffers);
   }
+  /// Writes some of the bytes, perhaps not all, as Asio's AsyncWriteStream requires.
   template <class Buffers, class Token>
   auto async_write_some(const Buffers& buffers, Token&& token)
       -> decltype(asio::async_initiate<Token, signature>(std::declval<start_write>(), token, buffers)) {
@@ -144,8 +152,11 @@ class stream {
   /// Like write_now(), for `count` bytes of a file. It raises no SIGPIPE.
   std::size_t send_file_now(int file, std::uint64_t offset, std::size_t count, error_code& ec);
 
+  /// The peer reads the end of the stream after the bytes already sent. This side can still receive.
   void shutdown_send(error_code& ec);
+  /// Closes both directions at once. Pending operations complete with operation_aborted.
   void close();
+  /// The peer's address as text, for messages.
   [[nodiscard]] std::string remote_address() const;
 
  private:
@@ -164,7 +175,9 @@ class stream {
 /// A listening socket, see environment_acceptor. A Unix-domain socket's path is removed by close() and the destructor.
 class acceptor {
  public:
+  /// Takes over the socket, and the duty to remove its path.
   acceptor(acceptor&& other) noexcept;
+  /// Stops listening, and takes the socket of `other`.
   acceptor& operator=(acceptor&& other) noexcept {
     close();
     socket_ = std::move(other.socket_);
@@ -173,13 +186,17 @@ class acceptor {
     return *this;
   }
   ~acceptor();
-  static acceptor listen(const asio::any_io_executor& executor, const address& where, error_code& ec);
+  /// Use env::listen(), which also applies the environment's encryption.
+  static acceptor listen(const asio::any_io_executor& executor, const address& local_endpoint, error_code& ec);
 
   /// Encrypts the connections that are accepted from now on.
-  void encrypt(std::shared_ptr<encryption> by) { encryption_ = std::move(by); }
+  void encrypt(std::shared_ptr<encryption> provider) { encryption_ = std::move(provider); }
 
+  /// Waits for the next connection. @throws system_error, with operation_aborted if it is cancelled.
   awaitable<stream> accept();
+  /// The listening address, with the actual port if 0 was requested.
   [[nodiscard]] address local_address() const;
+  /// Stops listening. Connections that were already accepted stay open.
   void close();
 
  private:

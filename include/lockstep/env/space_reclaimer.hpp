@@ -1,4 +1,4 @@
-// [building material] space_reclaimer: frees the disk space of large removed files in the background, for real::env.
+// space_reclaimer: frees the disk space of large removed files in the background, for real::env.
 //
 // The call that drops the last reference to a file frees its blocks, which takes about a second for a gigabyte and
 // delays the syncs of other files. So the environment keeps a large file open while it removes its name, and a thread

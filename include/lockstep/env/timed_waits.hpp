@@ -1,5 +1,4 @@
-// [building material] timed_waits: a wait list with a deadline for each wait. single_flight: one coroutine works while
-// the others wait.
+// timed_waits: a wait list with a deadline for each wait. single_flight: one coroutine works while the others wait.
 #pragma once
 
 #include "lockstep/async/gate.hpp"
@@ -24,6 +23,7 @@ class timed_waits {
   /// @return no error if notified; timed_out at `deadline`; operation_aborted if cancelled.
   awaitable<error_code> wait(time_point deadline);
 
+  /// Ends every current wait without an error. Later waits are not affected.
   void notify_all() {
     for (typename Env::timer* const each : *waiting_) each->cancel();
   }
@@ -64,6 +64,7 @@ class single_flight {
   explicit single_flight(Env& env) : ended_(env), working_(env.get_executor()) {}
   single_flight(const single_flight&) = delete;
 
+  /// Whether a turn exists, so that the caller should wait() instead of working.
   [[nodiscard]] bool is_under_way() const noexcept { return !working_.empty(); }
   /// Waits until the current work succeeds or fails. Returns the same codes as timed_waits::wait().
   awaitable<error_code> wait(time_point deadline) { return ended_.wait(deadline); }
@@ -71,7 +72,8 @@ class single_flight {
   /// Marks the work as under way for its lifetime. Only one turn may exist at a time.
   class turn {
    public:
-    explicit turn(single_flight& of) : of_(of), inside_(of.working_) {}
+    /// Begins the work. The destructor wakes the coroutines that wait for it.
+    explicit turn(single_flight& flight) : of_(flight), inside_(flight.working_) {}
     turn(const turn&) = delete;
     ~turn() {
       if (!inside_.owner_is_gone()) of_.ended_.notify_all();

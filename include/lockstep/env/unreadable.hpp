@@ -1,4 +1,4 @@
-// [building material] unreadable: reading files that may have bad sectors, or that were shortened while mapped.
+// unreadable: reading files that may have bad sectors, or that were shortened while mapped.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"

@@ -1,4 +1,4 @@
-// [building material] vitals: the free disk space and the certificate's expiry, for a server's metrics.
+// vitals: the free disk space and the certificate's expiry, for a server's metrics.
 #pragma once
 
 #include "lockstep/env/env.hpp"
@@ -38,19 +38,19 @@ std::string certificate_trouble([[maybe_unused]] Env& env) {
 
 /// Returns lockstep_disk_free_bytes and lockstep_certificate_expiry_seconds in Prometheus' text format.
 /// @param labels  with their braces, or empty.
-inline std::string metrics_text(const vitals& of, std::string_view labels = {}) {
+inline std::string metrics_text(const vitals& values, std::string_view labels = {}) {
   std::string text;
   const auto gauge = [&](std::string_view name, std::string_view help, const std::string& value) {
     text.append("# HELP ").append(name).append(" ").append(help).append("\n# TYPE ").append(name).append(" gauge\n");
     text.append(name).append(labels).append(" ").append(value).append("\n");
   };
-  if (of.free_bytes) {
+  if (values.free_bytes) {
     gauge("lockstep_disk_free_bytes", "The free space on the disk of this node's data.",
-          std::to_string(*of.free_bytes));
+          std::to_string(*values.free_bytes));
   }
-  if (of.certificate_expiry) {
+  if (values.certificate_expiry) {
     gauge("lockstep_certificate_expiry_seconds", "When the certificate in use expires, in seconds since 1970.",
-          std::to_string(of.certificate_expiry->time_since_epoch().count()));
+          std::to_string(values.certificate_expiry->time_since_epoch().count()));
   }
   return text;
 }

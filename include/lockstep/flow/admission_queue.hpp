@@ -1,17 +1,4 @@
-// [building material] admission_queue: makes calls wait before they have any effect, so that they can still be refused.
-//
-//   typename admission_queue<Env>::pass pass(admission, {1, command.size()}, deadline);
-//   if (!pass.try_enter(env.now())) co_await pass.wait(client_id);
-//   if (!pass.is_admitted()) co_return errc::overloaded;       // nothing was changed
-//   co_await replicate_and_apply(command);
-//   pass.finish();
-//
-// An admission_window decides how much work is under way. The other calls wait: those of one client in their order, and
-// the clients with equal shares. A call is refused when it could no longer finish by its deadline, and never without
-// one. That proves an overload. While it lasts, calls are refused sooner, and on arrival if they would wait for over
-// half of their time.
-//
-// The queue owns no requests, so whatever holds them bounds their bytes.
+// admission_queue: makes calls wait before they have any effect, so that they can still be refused.
 #pragma once
 
 #include "lockstep/async/detail/parked.hpp"
@@ -31,6 +18,23 @@ namespace lockstep {
 inline constexpr const char* overloaded_text =
     "overloaded: the request could not have finished within its limit; nothing was changed";
 
+/// Makes calls wait before they have any effect, so that an overloaded node can still refuse them.
+///
+/// @code
+/// typename admission_queue<Env>::pass pass(admission, {1, command.size()}, deadline);
+/// if (!pass.try_enter(env.now())) co_await pass.wait(client_id);
+/// if (!pass.is_admitted()) co_return errc::overloaded;       // nothing was changed
+/// co_await replicate_and_apply(command);
+/// pass.finish();
+/// @endcode
+///
+/// An admission_window decides how much work is under way. The other calls wait: those of one client in their order,
+/// and the clients with equal shares. A call is refused when it could no longer finish by its deadline, and never
+/// without one. That proves an overload. While it lasts, calls are refused sooner, and on arrival if they would wait
+/// for over half of their time.
+///
+/// The queue owns no requests, so whatever holds them bounds their bytes.
+///
 /// Destroying it destroys the coroutines that wait, as a wait_list does.
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
@@ -41,8 +45,9 @@ class admission_queue {
   /// One call, or one batch of calls. A local variable of the caller. Its work is under way until it is destroyed.
   class pass {
    public:
-    pass(admission_queue& in, work_load own, time_point deadline) noexcept
-        : of_(in), inside_(in.users_), deadline_(deadline), ticket_{own, {}, {}} {}
+    /// Describes a call that must end by `deadline`. Only try_enter() or wait() admits it.
+    pass(admission_queue& queue, work_load load, time_point deadline) noexcept
+        : of_(queue), inside_(queue.users_), deadline_(deadline), ticket_{load, {}, {}} {}
     pass(const pass&) = delete;
     ~pass() {
       if (is_admitted()) of_.drop(release());
@@ -55,7 +60,9 @@ class admission_queue {
     /// Cancellation: throws operation_aborted.
     awaitable<void> wait(std::uint64_t client) { return of_.wait(*this, client); }
 
+    /// Whether the work may run. False after a refusal, finish() or release().
     [[nodiscard]] bool is_admitted() const noexcept { return is_admitted_ && !inside_.owner_is_gone(); }
+    /// When the wait ended and the work began. Valid once the call is admitted.
     [[nodiscard]] time_point admitted_at() const noexcept { return time_point(ticket_.since); }
     /// Call it when the work has ended without a retry or an early error. The window learns from its duration.
     void finish() {
@@ -81,7 +88,8 @@ class admission_queue {
   /// While one exists, calls wait as if the window were full.
   class pause {
    public:
-    explicit pause(admission_queue& in) noexcept : of_(in), inside_(in.users_) { ++of_.pauses_; }
+    /// Holds back new calls; admitted ones continue. Pauses may overlap.
+    explicit pause(admission_queue& queue) noexcept : of_(queue), inside_(queue.users_) { ++of_.pauses_; }
     pause(const pause&) = delete;
     ~pause() {
       if (!inside_.owner_is_gone() && --of_.pauses_ == 0) of_.wake_usher();
@@ -97,20 +105,24 @@ class admission_queue {
   admission_queue(const admission_queue&) = delete;
   ~admission_queue();
 
+  /// Ends released work that has completed normally. The window learns from its duration.
   void finish(const ticket& done);
+  /// Ends released work that was given up, and frees its share of the window.
   void leave(const ticket& gone) {
     seen_at_ = env_.now();
     drop(gone);
   }
   /// While it is bypassed, all calls are admitted, also those that wait. Use it while they fail at once anyway, for
   /// example on a node that has stopped or no longer leads.
-  void set_bypassed(bool is) {
-    if (std::exchange(is_bypassed_, is) != is) wake_usher();
+  void set_bypassed(bool value) {
+    if (std::exchange(is_bypassed_, value) != value) wake_usher();
   }
   /// While others compete for the resource, a call with a limit counts on no more than the rate that was seen.
-  void set_contended(bool is) noexcept { is_contended_ = is; }
+  void set_contended(bool value) noexcept { is_contended_ = value; }
 
+  /// The calls and bytes that are neither admitted nor refused yet.
   [[nodiscard]] work_load waiting() const noexcept { return waiting_; }
+  /// The current limit and the admitted work, for metrics.
   [[nodiscard]] const admission_window& window() const noexcept { return window_; }
 
  private:

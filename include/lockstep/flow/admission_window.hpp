@@ -1,8 +1,4 @@
-// [building material] admission_window: how much work may be under way, learned from how long calls take. Pure.
-//
-// The window keeps the slowest resource busy, and the queue before it short. It need not know whether that resource is
-// a link, a disk or a processor. A call that is alone takes the base latency. The target is twice that, plus 200 ms.
-// A call that ends sooner widens the window, and a later one narrows it in proportion (Little's law).
+// admission_window: how much work may be under way, learned from how long calls take. Pure.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -21,16 +17,24 @@ struct work_load {
   std::uint64_t calls = 0;
   std::uint64_t bytes = 0;
 
+  /// Adds calls and bytes separately.
   friend work_load operator+(work_load a, work_load b) noexcept { return {a.calls + b.calls, a.bytes + b.bytes}; }
+  /// Subtracts calls and bytes separately. `b` must be a part of `a`.
   friend work_load operator-(work_load a, work_load b) noexcept { return {a.calls - b.calls, a.bytes - b.bytes}; }
 };
 
+/// Counts one call for each request, and all their bytes.
 inline work_load load_of(std::span<const bytes_view> requests) noexcept {
   work_load all{requests.size(), 0};
   for (const bytes_view each : requests) all.bytes += each.size();
   return all;
 }
 
+/// Learns from the duration of calls how much work may be under way.
+///
+/// The window keeps the slowest resource busy, and the queue before it short. It need not know whether that resource is
+/// a link, a disk or a processor. A call that is alone takes the base latency. The target is twice that, plus 200 ms.
+/// A call that ends sooner widens the window, and a later one narrows it in proportion (Little's law).
 class admission_window {
  public:
   /// Admitted work.
@@ -40,39 +44,43 @@ class admission_window {
     instant since{};
   };
 
+  /// The work that has entered and not left yet.
   [[nodiscard]] work_load under_way() const noexcept { return under_way_; }
+  /// The current limit. No more work enters once either its calls or its bytes are reached.
   [[nodiscard]] work_load size() const noexcept { return size_; }
 
   /// Whether work may enter that must end within `time_left`. With nothing under way, any work may.
   /// @param is_overloaded  assumes no capacity beyond the one that was seen.
-  [[nodiscard]] bool has_room(work_load own, instant now, instant time_left, bool is_overloaded) noexcept {
+  [[nodiscard]] bool has_room(work_load load, instant now, instant time_left, bool is_overloaded) noexcept {
     if (now >= period_ends_) begin_period(now);
     if (under_way_.calls == 0) return true;
     if (under_way_.calls >= size_.calls || under_way_.bytes >= size_.bytes) return false;
     // A few calls that hang are a fault, and no overload.
     const instant stalled = under_way_.calls < first_size.calls / 2 ? instant() : now - moved_at_;
     if (time_left - stalled > 16 * target()) return true;  // spares most calls the estimate
-    return time_left - time_left / 5 >= expected_time(own, is_overloaded) + stalled;
+    return time_left - time_left / 5 >= expected_time(load, is_overloaded) + stalled;
   }
   /// How long this work takes without other work; 0 if that is not known yet.
-  [[nodiscard]] instant time_alone(work_load own) const noexcept {
-    return scaled(base_, std::min(1.0, smaller_ratio(own, base_load_)));
+  [[nodiscard]] instant time_alone(work_load load) const noexcept {
+    return scaled(base_, std::min(1.0, smaller_ratio(load, base_load_)));
   }
   /// The same, but 0 until a second round of calls has ended. A pause may have delayed all of the first.
-  [[nodiscard]] instant sure_time_alone(work_load own) const noexcept {
-    return has_second_round_ ? time_alone(own) : instant();
+  [[nodiscard]] instant sure_time_alone(work_load load) const noexcept {
+    return has_second_round_ ? time_alone(load) : instant();
   }
   /// The base latency rises when a link or a disk becomes slower, but only a call that is alone shows that.
   [[nodiscard]] bool must_drain(instant now) const noexcept {
     return under_way_.calls != 0 && now - base_at_ > 16 * target();
   }
 
-  ticket enter(work_load own, instant now) noexcept {
+  /// Counts work as under way, even beyond the limit: ask has_room() first.
+  ticket enter(work_load load, instant now) noexcept {
     if (under_way_.calls == 0) moved_at_ = began_at_ = now;
     if (under_way_.calls == 0 && !needs_lone_call_) base_at_ = now;
-    longest_bytes_ = std::max(longest_bytes_, own.bytes);
-    return {own, std::exchange(under_way_, under_way_ + own), now};
+    longest_bytes_ = std::max(longest_bytes_, load.bytes);
+    return {load, std::exchange(under_way_, under_way_ + load), now};
   }
+  /// Frees the room of a ticket. Call it once for each enter().
   void leave(const ticket& gone) noexcept { under_way_ = under_way_ - gone.own; }
 
   /// Learns from work that has ended in the ordinary way.

@@ -1,5 +1,4 @@
-// [building material] any_channel: frames to and from one peer, whatever carries them: a connection, or a share of one
-// (mux/).
+// any_channel: frames to and from one peer, whatever carries them: a connection, or a share of one (mux/).
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"
@@ -13,24 +12,34 @@
 
 namespace lockstep {
 
+/// Carries frames to and from one peer, over a whole connection or a share of one.
+///
 /// The calls behave as those of basic_channel after its handshake. Frames have the id 0.
 class any_channel {
  public:
   virtual ~any_channel() = default;
 
+  /// Sends one frame, and waits while there is no room. The payload must stay valid until then.
   virtual awaitable<void> send(std::uint8_t kind, bytes_view payload, std::uint8_t flags = frame_flag::none) = 0;
+  /// Sends one frame whose payload is the concatenation of `parts`.
   virtual awaitable<void> send(std::uint8_t kind, std::span<const bytes_view> parts,
                                std::uint8_t flags = frame_flag::none) = 0;
+  /// Sends a copy of `parts` as one frame, without waiting. @return false if it cannot be queued now.
   virtual bool try_send(std::uint8_t kind, std::span<const bytes_view> parts,
                         std::uint8_t flags = frame_flag::none) = 0;
+  /// Like the other try_send(), for a payload in one piece.
   bool try_send(std::uint8_t kind, bytes_view payload, std::uint8_t flags = frame_flag::none) {
     return try_send(kind, std::span<const bytes_view>(&payload, 1), flags);
   }
+  /// Waits for the next frame. Its payload is valid until the next receive().
   virtual awaitable<frame_view> receive() = 0;
   /// May be null.
   [[nodiscard]] virtual buffer_donor* read_buffer() noexcept { return nullptr; }
+  /// When a long frame last made progress; see basic_channel::flowed_at(). The default reports none.
   [[nodiscard]] virtual time_point flowed_at() const noexcept { return {}; }
+  /// Closes at once. Pending operations fail with errc::closed.
   virtual void abort() noexcept = 0;
+  /// The identity that the other side gave in its handshake.
   [[nodiscard]] virtual const peer_info& peer() const noexcept = 0;
 };
 
@@ -38,7 +47,8 @@ class any_channel {
 template <class Channel>
 class channel_adaptor final : public any_channel {
  public:
-  explicit channel_adaptor(Channel over) : channel_(std::forward<Channel>(over)) {}
+  /// `carrier` must have completed its handshake.
+  explicit channel_adaptor(Channel carrier) : channel_(std::forward<Channel>(carrier)) {}
 
   using any_channel::try_send;
   awaitable<void> send(std::uint8_t kind, bytes_view payload, std::uint8_t flags) override {

@@ -1,25 +1,4 @@
-// [building material] channel: whole frames, in order, over any stream.
-//
-// Many coroutines may send; one receives. Frames sent in one turn of the event loop go out in one write. The frames of
-// one read are delivered together, as views into the read buffer. Every queue is bounded.
-//
-// @code
-//   lockstep::channel_options options;
-//   options.cluster = "orders";
-//   lockstep::channel channel(env, co_await env.connect(where, 1s), options);
-//   co_await channel.handshake();
-//   co_await channel.send(kind, id, payload);
-//   for (const frame_view& frame : co_await channel.receive_batch()) use(frame);
-//   co_await channel.close();
-// @endcode
-//
-// frame/format.hpp describes the frames, and frame/hello.hpp the handshake.
-//
-// Limits:
-// - There are no acknowledgements. A sent frame may not have arrived or been acted on, and frames are lost with the
-//   connection. rpc/ adds replies, and catchup/ adds acknowledged positions.
-// - There is no encryption or authentication. Use a TLS stream for those.
-// - Senders are served in the order of their calls, with no other fairness.
+// channel: whole frames, in order, over any stream.
 #pragma once
 
 #include "lockstep/async/detail/cancellation_point.hpp"
@@ -37,7 +16,28 @@
 
 namespace lockstep {
 
-/// A connection that carries frames. See above, and channel_options.
+/// Carries whole frames, in order, over any stream. channel_options sets its limits and timeouts.
+///
+/// Many coroutines may send; one receives. Frames sent in one turn of the event loop go out in one write. The frames of
+/// one read are delivered together, as views into the read buffer. Every queue is bounded.
+///
+/// @code
+/// lockstep::channel_options options;
+/// options.cluster = "orders";
+/// lockstep::channel channel(env, co_await env.connect(where, 1s), options);
+/// co_await channel.handshake();
+/// co_await channel.send(kind, id, payload);
+/// for (const frame_view& frame : co_await channel.receive_batch()) use(frame);
+/// co_await channel.close();
+/// @endcode
+///
+/// frame/format.hpp describes the frames, and frame/hello.hpp the handshake.
+///
+/// Limits:
+/// - There are no acknowledgements. A sent frame may not have arrived or been acted on, and frames are lost with the
+///   connection. rpc/ adds replies, and catchup/ adds acknowledged positions.
+/// - There is no encryption or authentication. Use a TLS stream for those.
+/// - Senders are served in the order of their calls, with no other fairness.
 ///
 /// The two directions end separately: this side can still send after the peer has shut down its sending.
 /// Operations throw system_error with a text that names the peer. The codes, besides the stream's own, are:
@@ -61,6 +61,7 @@ class basic_channel {
   /// `env` must outlive the channel and its last operation.
   basic_channel(Env& env, Stream stream, channel_options options);
   basic_channel(basic_channel&& other) noexcept = default;
+  /// Aborts this channel's connection, and takes that of `other`.
   basic_channel& operator=(basic_channel&& other) noexcept {
     if (this != &other) {
       abort();
@@ -111,6 +112,7 @@ class basic_channel {
   /// @return false if the queue is full, another frame is waiting, or a frame of this size can no longer be sent
   ///   (send() throws the reason).
   bool try_send(std::uint8_t kind, std::uint64_t id, bytes_view payload, std::uint8_t flags = frame_flag::none);
+  /// Like the other try_send(), for a payload in several parts.
   bool try_send(std::uint8_t kind, std::uint64_t id, std::span<const bytes_view> parts,
                 std::uint8_t flags = frame_flag::none);
 
@@ -158,14 +160,16 @@ class basic_channel {
   /// Closes at once and sends nothing more. Pending operations fail with errc::closed.
   void abort() noexcept;
 
-  /// Like abort(), but pending operations fail with `why`.
-  void abort(errc why) noexcept;
+  /// Like abort(), but pending operations fail with `reason`.
+  void abort(errc reason) noexcept;
 
+  /// False once the channel has failed, or close() or abort() was called. True does not prove that the peer is alive.
   [[nodiscard]] bool is_open() const noexcept { return !state_->closed() && !state_->closing; }
 
   /// Marks the connection as draining, for protocols with a goodbye message. The channel keeps working, but its users
   /// should start nothing new on it, and a link no longer counts as up.
   void retire() noexcept { state_->retired = true; }
+  /// Whether retire() was called on any handle of this connection.
   [[nodiscard]] bool is_retired() const noexcept { return state_->retired; }
 
   /// Returns a counter that shows the peer is alive. It rises when bytes arrive or a blocked stream makes progress.
@@ -196,8 +200,11 @@ class basic_channel {
   /// Bytes that were copied and not handed to the stream yet.
   [[nodiscard]] std::size_t queued_bytes() const noexcept { return state_->queued_bytes(); }
 
+  /// The options in effect, including the changes of set_timeouts().
   [[nodiscard]] const channel_options& options() const noexcept { return state_->options; }
+  /// The stream's executor, on which all calls must be made.
   [[nodiscard]] const asio::any_io_executor& get_executor() const noexcept { return state_->executor; }
+  /// The environment whose clock measures the timeouts.
   [[nodiscard]] Env& environment() const noexcept { return state_->env; }
 
  private:
@@ -239,8 +246,8 @@ void basic_channel<Env, Stream>::abort() noexcept {
 }
 
 template <class Env, class Stream>
-void basic_channel<Env, Stream>::abort(errc why) noexcept {
-  if (state_) state_->fail(why);
+void basic_channel<Env, Stream>::abort(errc reason) noexcept {
+  if (state_) state_->fail(reason);
 }
 
 template <class Env, class Stream>

@@ -1,4 +1,4 @@
-// [building material] A channel's identity, limits and timeouts.
+// A channel's identity, limits and timeouts.
 #pragma once
 
 #include "lockstep/base/errors.hpp"
@@ -29,7 +29,8 @@ struct peer_info {
 
 /// The reason for refusing a connection. Both sides report the text.
 struct refusal {
-  refusal(errc why, std::string text) : cause(why), reason(std::move(text)) {}
+  /// Return it from channel_options::admit to reject a peer.
+  refusal(errc code, std::string text) : cause(code), reason(std::move(text)) {}
 
   errc cause;          ///< wrong_node, overloaded, unknown_method and closed arrive as such, others as remote_failure
   std::string reason;  ///< appears in the peer's error; at most 255 bytes
@@ -43,6 +44,7 @@ struct channel_identity {
   std::string settings{};
 };
 
+/// The identity that a channel presents, the peers that it admits, and its limits and timeouts.
 struct channel_options {
   // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
   channel_options() {}

@@ -1,4 +1,4 @@
-// [building material] Encodes frame headers, and decodes frames from bytes that arrive in arbitrary chunks. No I/O.
+// Encodes frame headers, and decodes frames from bytes that arrive in arbitrary chunks. No I/O.
 //
 // frame/format.hpp describes the format.
 #pragma once
@@ -41,9 +41,9 @@ struct decoded_frame {
   frame_view frame;       ///< when ok
 };
 
-/// Writes the 24 bytes of a header to `to`.
+/// Writes the 24 bytes of a header to `output`.
 /// `payload_hash` is the XXH3-64 of the payload; it is ignored for self-checked frames.
-void encode_frame_header(std::byte* to, const frame_header& header, std::size_t payload_bytes,
+void encode_frame_header(std::byte* output, const frame_header& header, std::size_t payload_bytes,
                          std::uint64_t payload_hash) noexcept;
 
 /// Decodes the frame at the start of `input`, which may hold less or more than one frame. A length above
@@ -63,6 +63,7 @@ decoded_frame decode_frame(bytes_view input, std::size_t max_payload_bytes) noex
 /// Thread safety: none.
 class frame_decoder {
  public:
+  /// Allocates nothing until prepare(). A `buffer_bytes` below 4096 counts as 4096.
   frame_decoder(std::size_t max_payload_bytes, std::size_t buffer_bytes)
       : max_payload_(max_payload_bytes), buffer_bytes_(std::max(buffer_bytes, std::size_t{4096})) {}
 
@@ -104,8 +105,10 @@ class frame_decoder {
   [[nodiscard]] std::size_t offered_bytes() const noexcept {
     return 8 * unread().size() <= buffer_.size() ? buffer_.size() : 0;
   }
+  /// Swaps the buffer with `spare`, which must have room for the unread bytes. Earlier views then point into `spare`.
   void exchange(byte_buffer& spare) noexcept;
 
+  /// The limit above which next() reports a frame as corrupt, with errc::frame_too_large.
   [[nodiscard]] std::size_t max_payload_bytes() const noexcept { return max_payload_; }
 
  private:
@@ -178,13 +181,13 @@ inline bool take_whole_frame(bytes_view input, std::size_t max_payload_bytes, fr
 
 }  // namespace detail
 
-inline void encode_frame_header(std::byte* to, const frame_header& header, std::size_t payload_bytes,
+inline void encode_frame_header(std::byte* output, const frame_header& header, std::size_t payload_bytes,
                                 std::uint64_t payload_hash) noexcept {
   assert(payload_bytes <= UINT32_MAX);
   const detail::header_words words(header, payload_bytes);
-  store_le(to, words.first);
-  store_le(to + 8, words.id);
-  store_le(to + 16, words.check(payload_hash));
+  store_le(output, words.first);
+  store_le(output + 8, words.id);
+  store_le(output + 16, words.check(payload_hash));
 }
 
 inline decoded_frame decode_frame(bytes_view input, std::size_t max_payload_bytes) noexcept {

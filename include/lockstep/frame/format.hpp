@@ -1,4 +1,4 @@
-// [building material] The layout of a frame. Little-endian; no alignment is assumed.
+// The layout of a frame. Little-endian; no alignment is assumed.
 //
 //      0        4      5       6          8         16        24
 //     +--------+------+-------+----------+---------+---------+---------------

@@ -1,4 +1,4 @@
-// [building material] Encodes and decodes the handshake message. No I/O.
+// Encodes and decodes the handshake message. No I/O.
 //
 // Each side sends an offer, reads the peer's, and answers with an acceptance or a refusal. A side may send frames once
 // both have accepted. The first twelve bytes have the same layout in every protocol version, so any two versions can
@@ -37,6 +37,7 @@ inline constexpr std::size_t max_cluster_bytes = 64;
 inline constexpr std::size_t max_purpose_bytes = 32;
 inline constexpr std::size_t max_reason_bytes = 255;
 
+/// One message of the handshake: an offer, an acceptance or a refusal. frame/hello.hpp has its layout.
 struct hello {
   enum class step_t : std::uint8_t { offer = 1, acceptance = 2, refusal = 3 };
 
@@ -52,6 +53,7 @@ struct hello {
   std::string reason;   ///< in a refusal: human-readable. In an offer: channel_options::settings
 };
 
+/// The result of decode_hello(). `is` says which other fields are valid.
 struct decoded_hello {
   verdict is = verdict::need_more;
   errc reason{};          ///< when corrupt: not_lockstep, wrong_version, malformed or bad_checksum
@@ -59,8 +61,8 @@ struct decoded_hello {
   hello message;          ///< when ok; when wrong_version, its version
 };
 
-/// Appends `message` to `to`. Texts longer than their limits are truncated.
-void encode_hello(byte_buffer& to, const hello& message);
+/// Appends `message` to `output`. Texts longer than their limits are truncated.
+void encode_hello(byte_buffer& output, const hello& message);
 
 /// Decodes the hello at the start of `input`. Reports not_lockstep as soon as one byte of the magic differs.
 decoded_hello decode_hello(bytes_view input);
@@ -115,9 +117,9 @@ inline bool take_text(bytes_view& from, std::size_t limit, std::string& to) {
 
 }  // namespace detail
 
-inline void encode_hello(byte_buffer& to, const hello& message) {
-  const std::size_t start = to.size();
-  std::byte* const fixed = to.extend(detail::hello_fixed_bytes);
+inline void encode_hello(byte_buffer& output, const hello& message) {
+  const std::size_t start = output.size();
+  std::byte* const fixed = output.extend(detail::hello_fixed_bytes);
   std::memcpy(fixed, detail::hello_magic.data(), detail::hello_magic.size());
   store_le<std::uint16_t>(fixed + 8, message.version);
   store_le<std::uint8_t>(fixed + 12, static_cast<std::uint8_t>(message.step));
@@ -126,14 +128,14 @@ inline void encode_hello(byte_buffer& to, const hello& message) {
   store_le<std::uint16_t>(fixed + 14, 0);
   store_le<std::uint64_t>(fixed + 16, message.node);
   store_le<std::uint64_t>(fixed + 24, message.features);
-  detail::append_text(to, message.cluster, max_cluster_bytes);
-  detail::append_text(to, message.purpose, max_purpose_bytes);
-  const std::size_t room = max_hello_bytes - (to.size() - start) - 1 - sizeof(std::uint64_t);
-  detail::append_text(to, message.reason, std::min(room, max_reason_bytes));
-  const std::size_t bytes = to.size() - start + sizeof(std::uint64_t);
-  store_le<std::uint16_t>(to.data() + start + 10, static_cast<std::uint16_t>(bytes));
-  const std::uint64_t check = xxh3_64(to.view().subspan(start));
-  store_le<std::uint64_t>(to.extend(sizeof check), check);
+  detail::append_text(output, message.cluster, max_cluster_bytes);
+  detail::append_text(output, message.purpose, max_purpose_bytes);
+  const std::size_t room = max_hello_bytes - (output.size() - start) - 1 - sizeof(std::uint64_t);
+  detail::append_text(output, message.reason, std::min(room, max_reason_bytes));
+  const std::size_t bytes = output.size() - start + sizeof(std::uint64_t);
+  store_le<std::uint16_t>(output.data() + start + 10, static_cast<std::uint16_t>(bytes));
+  const std::uint64_t check = xxh3_64(output.view().subspan(start));
+  store_le<std::uint64_t>(output.extend(sizeof check), check);
 }
 
 inline decoded_hello decode_hello(bytes_view input) {

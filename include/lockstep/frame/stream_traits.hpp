@@ -1,5 +1,4 @@
-// [building material] Adapts a stream for a channel: an environment's stream, or any other Asio stream, such as a
-// socket or a TLS stream.
+// Adapts a stream for a channel: an environment's stream, or any other Asio stream, such as a socket or a TLS stream.
 //
 // An environment's stream (env/env.hpp) provides all these operations. Other streams need only async_read_some,
 // async_write_some and lowest_layer(); the channel does without the rest.

@@ -1,30 +1,5 @@
 // append_log: an append-only, checksummed, crash-safe log in a directory.
 //
-//   auto opened = co_await append_log::open(env, "/var/lib/me/log", options);
-//   if (!opened.log) report(opened.report);            // corrupt: nothing was changed
-//   position at = opened.log->append(epoch, payload);  // staged, not yet safe
-//   co_await opened.log->durable(at.index);            // acknowledged: as safe as the sync policy promises
-//   co_await opened.log->close();
-//
-// Guarantees:
-// - An acknowledged record and all records before it survive any crash that the sync policy covers, or open() reports
-//   corruption. Records are never silently wrong, missing or reordered.
-// - The records of one append_all() survive a crash together or not at all.
-// - After a failed write or sync the log fails permanently (errc::log_failed). It does not retry and acknowledges
-//   nothing more. Acknowledged records stay readable.
-// - The log also fails if its directory is removed, replaced or emptied (errc::directory_lost). It checks every second
-//   (log_options::check_interval), and before an acknowledgement if the last check is 10 ms old.
-// - A directory has one writer. Readers of the files need no lock (log/directory.hpp).
-//
-// Limits:
-// - A staged record that was not acknowledged may or may not survive a crash. Readers of staged records may see it.
-// - Checksums detect accidents, not an attacker that rewrites them.
-// - The log does not repair corruption. That takes another copy (log/scrubber.hpp).
-//
-// Sources: LevelDB's log format and RocksDB's recycled logs (record framing), Rebello et al., "Can Applications Recover
-// from fsync Failures?" (ATC 2020) for F1 and F2, Alagappan et al., "Protocol-Aware Recovery" (FAST 2018) for the
-// distinction between a torn tail and corruption.
-//
 // To follow a record, read append_parts() below the class, then detail/flusher.hpp.
 #pragma once
 
@@ -54,13 +29,43 @@ struct segment_extent {
   index_t last = 0;
 };
 
-/// A log of records with consecutive indexes. Call close() before the destructor, unless the executor never runs again.
+/// An append-only, checksummed, crash-safe log in a directory.
+///
+/// @code
+/// auto opened = co_await append_log::open(env, "/var/lib/me/log", options);
+/// if (!opened.log) report(opened.report);            // corrupt: nothing was changed
+/// position at = opened.log->append(epoch, payload);  // staged, not yet safe
+/// co_await opened.log->durable(at.index);            // acknowledged: as safe as the sync policy promises
+/// co_await opened.log->close();
+/// @endcode
+///
+/// Guarantees:
+/// - An acknowledged record and all records before it survive any crash that the sync policy covers, or open() reports
+///   corruption. Records are never silently wrong, missing or reordered.
+/// - The records of one append_all() survive a crash together or not at all.
+/// - After a failed write or sync the log fails permanently (errc::log_failed). It does not retry and acknowledges
+///   nothing more. Acknowledged records stay readable.
+/// - The log also fails if its directory is removed, replaced or emptied (errc::directory_lost). It checks every second
+///   (log_options::check_interval), and before an acknowledgement if the last check is 10 ms old.
+/// - A directory has one writer. Readers of the files need no lock (log/directory.hpp).
+///
+/// Limits:
+/// - A staged record that was not acknowledged may or may not survive a crash. Readers of staged records may see it.
+/// - Checksums detect accidents, not an attacker that rewrites them.
+/// - The log does not repair corruption. That takes another copy (log/scrubber.hpp).
+///
+/// Sources: LevelDB's log format and RocksDB's recycled logs (record framing), Rebello et al., "Can Applications
+/// Recover from fsync Failures?" (ATC 2020) for F1 and F2, Alagappan et al., "Protocol-Aware Recovery" (FAST 2018) for
+/// the distinction between a torn tail and corruption.
+///
+/// Records have consecutive indexes. Call close() before the destructor, unless the executor never runs again.
 /// Thread safety: none; use it on the environment's executor. Coroutines may append and read concurrently.
 template <environment Env>
 class basic_append_log {
   struct passkey {};
 
  public:
+  /// What open() found in the files, and the log unless they are corrupt.
   struct open_result {
     open_result() {}
     recovery_report report;
@@ -78,6 +83,7 @@ class basic_append_log {
   /// Cancellation: throws operation_aborted after the current step. The log can be opened again.
   static awaitable<open_result> open(Env& env, std::string directory, log_options options = {});
 
+  /// Only open() can call this.
   basic_append_log(passkey, Env& env, std::string directory, const log_options& options);
   basic_append_log(const basic_append_log&) = delete;
   basic_append_log& operator=(const basic_append_log&) = delete;
@@ -111,6 +117,7 @@ class basic_append_log {
   /// @throws system_error as append() does, with nothing staged. record_too_large: the encoded records
   ///   (log_format::record_bytes() each) together exceed log_options::max_payload_bytes.
   position append_all(epoch_t epoch, std::span<const bytes_view> payloads, record_kind kind = data_record);
+  /// Like the other append_all(), for payloads in braces.
   position append_all(epoch_t epoch, std::initializer_list<bytes_view> payloads, record_kind kind = data_record) {
     return append_all(epoch, std::span(payloads.begin(), payloads.size()), kind);
   }
@@ -164,7 +171,9 @@ class basic_append_log {
   [[nodiscard]] const position& base() const noexcept { return segments_.front().header.base; }
   /// The position before the first record of the segment that is being written.
   [[nodiscard]] const position& active_base() const noexcept { return segments_.back().header.base; }
+  /// The oldest index that is not compacted. In an empty log, the index that the next record gets.
   [[nodiscard]] index_t first_index() const noexcept { return base().index + 1; }
+  /// The number of segments, including the one being written, but not the files kept for reuse.
   [[nodiscard]] std::size_t segment_count() const noexcept { return segments_.size(); }
   /// Returns the first index of the segment that holds `index`, which names its file, or 0 if no segment holds it.
   [[nodiscard]] index_t segment_of(index_t index) const noexcept;
@@ -178,7 +187,9 @@ class basic_append_log {
   [[nodiscard]] std::uint64_t reserved_bytes() noexcept {
     return std::max(segments_.newest_file().reserved, staging_.next_offset()) - staging_.next_offset();
   }
+  /// The path of the log's files. It is absolute under real::env.
   [[nodiscard]] const std::string& directory() const noexcept { return directory_.path(); }
+  /// The log's own copy of the options that open() was given.
   [[nodiscard]] const log_options& options() const noexcept { return options_; }
   /// The error that failed the log, if any. After directory_lost, the next open() will not find the records.
   [[nodiscard]] const error_code& failure() const noexcept { return flusher_.failure(); }

@@ -1,4 +1,4 @@
-// [building material] record_batch: consecutive records, in the encoding that memory, disk and wire share. Pure.
+// record_batch: consecutive records, in the encoding that memory, disk and wire share. Pure.
 #pragma once
 
 #include "lockstep/log/codec.hpp"
@@ -13,6 +13,7 @@ namespace lockstep {
 /// Iteration trusts the headers, which were checked when the batch was made.
 class record_batch {
  public:
+  /// A forward iterator that decodes each record when it is dereferenced.
   class iterator {
    public:
     using value_type = record;
@@ -20,7 +21,9 @@ class record_batch {
     using iterator_concept = std::forward_iterator_tag;
 
     iterator() = default;
-    explicit iterator(const std::byte* at) noexcept : at_(at) {}
+    /// `header` must point at an encoded record, or at the end of a batch.
+    explicit iterator(const std::byte* header) noexcept : at_(header) {}
+    /// Returns the record by value. Its payload points into the batch.
     record operator*() const noexcept {
       record result;
       const std::size_t length = load_le<std::uint32_t>(at_);
@@ -32,10 +35,12 @@ class record_batch {
       result.payload = {at_ + log_format::record_header_bytes, length};
       return result;
     }
+    /// Skips the current record and its padding.
     iterator& operator++() noexcept {
       at_ += log_format::record_bytes(load_le<std::uint32_t>(at_));
       return *this;
     }
+    /// Advances, and returns the iterator's earlier value.
     iterator operator++(int) noexcept {
       iterator before = *this;
       ++*this;
@@ -48,14 +53,19 @@ class record_batch {
   };
 
   record_batch() = default;
+  /// Wraps records that are already checked, without copying them. `owner` keeps `bytes` alive.
   record_batch(bytes_view bytes, index_t first, index_t last, std::shared_ptr<const void> owner)
       : bytes_(bytes), first_(first), last_(last), owner_(std::move(owner)) {}
 
+  /// Whether there is no record. first() and last() then mean nothing.
   [[nodiscard]] bool empty() const noexcept { return bytes_.empty(); }
   /// The encoded records, headers and padding included.
   [[nodiscard]] bytes_view bytes() const noexcept { return bytes_; }
+  /// The log index of the first record.
   [[nodiscard]] index_t first() const noexcept { return first_; }
+  /// The log index of the last record, inclusive.
   [[nodiscard]] index_t last() const noexcept { return last_; }
+  /// The number of records, found without walking over them.
   [[nodiscard]] std::size_t count() const noexcept { return empty() ? 0 : last_ - first_ + 1; }
 
   /// Returns the records from `first` on. The records before it are `bytes` long.
@@ -79,7 +89,9 @@ class record_batch {
     return {*bytes, first_, last_, bytes};
   }
 
+  /// Iterates in index order. Iterators are valid while any copy of the batch lives.
   [[nodiscard]] iterator begin() const noexcept { return iterator(bytes_.data()); }
+  /// The iterator after the last record.
   [[nodiscard]] iterator end() const noexcept { return iterator(bytes_.data() + bytes_.size()); }
 
  private:

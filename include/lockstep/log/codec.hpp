@@ -1,4 +1,4 @@
-// [building material] Encoding and decoding of records, segment headers and watermarks: pure, no I/O.
+// Encoding and decoding of records, segment headers and watermarks: pure, no I/O.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -23,6 +23,7 @@ struct record {
   std::uint64_t chain = 0;
   bytes_view payload;
 
+  /// Identifies this record together with the whole history before it.
   [[nodiscard]] lockstep::position position() const noexcept { return {epoch, index, chain}; }
   /// False if the next record belongs to the same atomic group. A single record is a group of one.
   [[nodiscard]] bool ends_group() const noexcept { return kind != continued_record; }
@@ -35,8 +36,11 @@ struct record_header {
   std::uint64_t epoch_and_kind = 0;
   std::uint64_t chain = 0;
 
+  /// The upper 56 bits of `epoch_and_kind`.
   [[nodiscard]] epoch_t epoch() const noexcept { return epoch_and_kind >> 8; }
+  /// The low byte of `epoch_and_kind`.
   [[nodiscard]] record_kind kind() const noexcept { return static_cast<record_kind>(epoch_and_kind & 0xff); }
+  /// The distance to the next record: header, payload and padding.
   [[nodiscard]] std::size_t total_bytes() const noexcept { return log_format::record_bytes(length); }
 };
 
@@ -54,29 +58,31 @@ std::uint64_t hash_words(const std::array<std::uint64_t, N>& words) noexcept {
   }
 }
 
+/// The 32-bit checksum that lets a reader trust a record's length before it has the payload.
 inline std::uint32_t header_check(std::uint64_t length, index_t index, std::uint64_t epoch_and_kind) noexcept {
   const std::array<std::uint64_t, 3> words{length, index, epoch_and_kind};
   const std::uint64_t hash = hash_words(words);
   return static_cast<std::uint32_t>(hash ^ (hash >> 32));
 }
 
+/// A record's chained checksum. It covers the whole history through `previous`, the chain of the record before.
 inline std::uint64_t chain(std::uint64_t previous, std::uint64_t length, index_t index, std::uint64_t epoch_and_kind,
                            std::uint64_t payload_hash) noexcept {
   const std::array<std::uint64_t, 5> words{previous, length, index, epoch_and_kind, payload_hash};
   return hash_words(words);
 }
 
-/// Encodes the record that follows `previous` into `to`, which has record_bytes(payload size) of room.
+/// Encodes the record that follows `previous` into `output`, which has record_bytes(payload size) of room.
 /// The parts of `payload` are concatenated, to at most max_payload_bytes. A constant `Parts` saves the loops.
 /// @return the new record's position.
 template <std::size_t Parts>
-position encode_parts(std::byte* to, const position& previous, epoch_t epoch, record_kind kind,
+position encode_parts(std::byte* output, const position& previous, epoch_t epoch, record_kind kind,
                       std::span<const bytes_view, Parts> payload) noexcept {
-  std::byte* const body = to + log_format::record_header_bytes;
+  std::byte* const body = output + log_format::record_header_bytes;
   std::size_t length = 0;
   for (const bytes_view part : payload) length += part.size();
   // The padding is in the last word. The payload or the header then overwrites the rest of that word.
-  store_le(to + log_format::record_bytes(length) - sizeof(std::uint64_t), std::uint64_t{0});
+  store_le(output + log_format::record_bytes(length) - sizeof(std::uint64_t), std::uint64_t{0});
   std::byte* at = body;
   for (const bytes_view part : payload) {
     if (!part.empty()) std::memcpy(at, part.data(), part.size());
@@ -88,17 +94,18 @@ position encode_parts(std::byte* to, const position& previous, epoch_t epoch, re
   // Hashes the source, because reading the copy right after its wide stores would stall the processor.
   const std::uint64_t payload_hash = payload.size() == 1 ? xxh3_64(payload.front()) : xxh3_64({body, length});
   const std::uint64_t next_chain = chain(previous.chain, length, index, epoch_and_kind, payload_hash);
-  store_le(to, static_cast<std::uint32_t>(length));
-  store_le(to + 4, header_check(length, index, epoch_and_kind));
-  store_le(to + 8, index);
-  store_le(to + 16, epoch_and_kind);
-  store_le(to + 24, next_chain);
+  store_le(output, static_cast<std::uint32_t>(length));
+  store_le(output + 4, header_check(length, index, epoch_and_kind));
+  store_le(output + 8, index);
+  store_le(output + 16, epoch_and_kind);
+  store_le(output + 24, next_chain);
   return {epoch, index, next_chain};
 }
 
-inline position encode_record(std::byte* to, const position& previous, epoch_t epoch, record_kind kind,
+/// Like encode_parts(), for a number of parts that is known only at run time.
+inline position encode_record(std::byte* output, const position& previous, epoch_t epoch, record_kind kind,
                               std::span<const bytes_view> payload) noexcept {
-  return encode_parts(to, previous, epoch, kind, payload);
+  return encode_parts(output, previous, epoch, kind, payload);
 }
 
 /// @param bytes  at least record_header_bytes long.
@@ -163,7 +170,9 @@ struct segment_header {
   std::uint64_t created_ns = 0;
   std::uint64_t in_flight_limit = 0;
 
+  /// The index of the segment's first record, which also names its file.
   [[nodiscard]] index_t first_index() const noexcept { return base.index + 1; }
+  /// Tests a segment flag, such as log_format::recycled.
   [[nodiscard]] bool has(std::uint32_t flag) const noexcept { return (flags & flag) != 0; }
 
   /// @param page  segment_header_bytes long. The unused part is set to zero.
@@ -209,13 +218,13 @@ struct segment_header {
 
 namespace log_codec {
 
-/// @param to  watermark_bytes long.
-inline void encode_watermark(std::byte* to, const position& synced) noexcept {
-  store_le(to, log_format::watermark_magic);
-  store_le(to + 8, synced.index);
-  store_le(to + 16, synced.epoch);
-  store_le(to + 24, synced.chain);
-  store_le(to + 32, xxh3_64({to, 32}));
+/// @param output  watermark_bytes long.
+inline void encode_watermark(std::byte* output, const position& synced) noexcept {
+  store_le(output, log_format::watermark_magic);
+  store_le(output + 8, synced.index);
+  store_le(output + 16, synced.epoch);
+  store_le(output + 24, synced.chain);
+  store_le(output + 32, xxh3_64({output, 32}));
 }
 
 /// @return nothing if the bytes are missing, torn or damaged. Then no record is known to be synced.

@@ -1,4 +1,4 @@
-// [building material] core_log: the read-only view of a log that the pure cores of Raft and the sequencer need.
+// core_log: the read-only view of a log that the pure cores of Raft and the sequencer need.
 #pragma once
 
 #include "lockstep/base/ids.hpp"

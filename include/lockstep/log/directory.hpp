@@ -1,4 +1,4 @@
-// [building material] log_directory: reads the files of a log without a lock and without changing them.
+// log_directory: reads the files of a log without a lock and without changing them.
 //
 // This is the first half of opening a log, and all that tools need: `lockstep-log`, `cityhall verify`, `replica
 // status`.
@@ -28,6 +28,7 @@ inline constexpr std::string_view recycled_suffix = ".old";
 inline constexpr std::string_view watermark = "watermark";
 inline constexpr std::string_view reset_intent = "reset";
 
+/// Pads `number` with zeros to 20 digits, so that names sort by number, and appends `suffix`.
 inline std::string numbered(index_t number, std::string_view suffix) {
   std::string digits = std::to_string(number);
   std::string name(20 - digits.size(), '0');
@@ -36,6 +37,7 @@ inline std::string numbered(index_t number, std::string_view suffix) {
   return name;
 }
 
+/// A segment's file name without its directory, such as `00000000000000000001.seg`.
 inline std::string segment_name(index_t first_index) { return numbered(first_index, segment_suffix); }
 
 /// @return the first index in a segment's file name, or 0 for any other name.

@@ -1,15 +1,4 @@
-// [building material] file_cursor: reads a log that another process writes, and waits for new records.
-//
-//   lockstep::file_cursor reader(env, "/var/lib/me/log", 1);
-//   for (;;) {
-//     const record_batch batch = co_await reader.next(64 * 1024);
-//     for (const record each : batch) use(each);
-//   }
-//
-// It takes no lock, changes no file and scans nothing twice. Use it for workers beside a node, or to follow a log as
-// `tail -f` does. In the writer's own process a cursor (log/cursor.hpp) is cheaper.
-//
-// Limit: it sees only synced records. Under sync_policy::never they appear one segment at a time.
+// file_cursor: reads a log that another process writes, and waits for new records.
 #pragma once
 
 #include "lockstep/async/detail/cancellation_point.hpp"
@@ -27,6 +16,7 @@
 
 namespace lockstep {
 
+/// Sets how soon a file_cursor notices new records.
 struct file_cursor_options {
   file_cursor_options() {}
 
@@ -34,6 +24,21 @@ struct file_cursor_options {
   duration longest_pause = std::chrono::milliseconds(20);
 };
 
+/// Follows a log that another process writes.
+///
+/// @code
+/// lockstep::file_cursor reader(env, "/var/lib/me/log", 1);
+/// for (;;) {
+///   const record_batch batch = co_await reader.next(64 * 1024);
+///   for (const record each : batch) use(each);
+/// }
+/// @endcode
+///
+/// It takes no lock, changes no file and scans nothing twice. Use it for workers beside a node, or to follow a log as
+/// `tail -f` does. In the writer's own process a cursor (log/cursor.hpp) is cheaper.
+///
+/// Limit: it sees only synced records. Under sync_policy::never they appear one segment at a time.
+///
 /// Reads a log from its files, and verifies each record that it returns.
 /// Thread safety: none; everything on the environment's executor.
 template <environment Env>

@@ -1,5 +1,4 @@
-// [building material] The log's format: byte layout of records, segment headers and the watermark. Grammar:
-// docs/formats.md.
+// The log's format: byte layout of records, segment headers and the watermark. Grammar: docs/formats.md.
 //
 // A record is encoded once, by the node that numbers it. The same bytes go to its disk, over the wire and to every
 // follower's disk. All integers are little-endian; records begin at multiples of 8 bytes.

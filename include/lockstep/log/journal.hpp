@@ -1,24 +1,4 @@
-// [building material] journal: makes the appends of many logs durable with one write and one sync.
-//
-//   const auto shared = co_await journal::open(env, "/var/lib/me");   // before any of the logs
-//   log_options options;
-//   options.journal = shared.get();
-//   auto opened = co_await append_log::open(env, "/var/lib/me/orders", options);
-//   ...
-//   co_await opened.log->close();
-//   co_await shared->close();
-//
-// A log writes its records to its segments' page cache, and the journal writes and syncs a copy. A segment that its log
-// compacts soon enough is never synced, so its records reach the disk once. Checkpoints sync the other segments in the
-// background, and compact the journal. open() writes the copies back, so every log keeps its format and its guarantees.
-// detail/journal_replay.hpp has the records.
-//
-// Limits:
-// - After a power loss, a log may lack acknowledged records until open() has run. After close() no log needs the
-//   journal.
-// - A record reaches the disk twice if its log keeps it for more than 30 s, journal_options::checkpoint_bytes, or four
-//   full segments.
-// - A failed write or sync fails the journal, and each log with its next write. Damage to the journal keeps it closed.
+// journal: makes the appends of many logs durable with one write and one sync.
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
@@ -39,7 +19,9 @@
 
 namespace lockstep {
 
+/// Limits a journal's size, and the writes that it copies.
 struct journal_options {
+  /// Gives the journal's own log segments of 16 MiB.
   journal_options() { log.segment_bytes = 16 << 20; }
 
   log_options log;  ///< for the journal's own log, which always syncs
@@ -49,12 +31,35 @@ struct journal_options {
   std::size_t direct_bytes = 256 << 10;
 };
 
-/// See the top of this file.
+/// Makes the appends of many logs durable with one write and one sync.
+///
+/// @code
+/// const auto shared = co_await journal::open(env, "/var/lib/me");   // before any of the logs
+/// log_options options;
+/// options.journal = shared.get();
+/// auto opened = co_await append_log::open(env, "/var/lib/me/orders", options);
+/// ...
+/// co_await opened.log->close();
+/// co_await shared->close();
+/// @endcode
+///
+/// A log writes its records to its segments' page cache, and the journal writes and syncs a copy. A segment that its
+/// log compacts soon enough is never synced, so its records reach the disk once. Checkpoints sync the other segments in
+/// the background, and compact the journal. open() writes the copies back, so every log keeps its format and its
+/// guarantees. detail/journal_replay.hpp has the records.
+///
+/// Limits:
+/// - After a power loss, a log may lack acknowledged records until open() has run. After close() no log needs the
+///   journal.
+/// - A record reaches the disk twice if its log keeps it for more than 30 s, journal_options::checkpoint_bytes, or four
+///   full segments.
+/// - A failed write or sync fails the journal, and each log with its next write. Damage to the journal keeps it closed.
+///
 /// Thread safety: its logs may run on any threads. Use the other calls on the environment's executor only.
 template <environment Env>
 class basic_journal final : public shared_sync {
  public:
-  /// Locks `root`/journal, and restores the logs below `root` from it.
+  /// Locks `root`/journal, and recovers the logs below `root` from it.
   /// @param root  is created if it is missing; its parent must exist. The paths of the logs must begin with it.
   /// @throws system_error: log_locked, corrupt, or the file system's error.
   /// Cancellation: closes what it has opened, and throws operation_aborted.
@@ -62,7 +67,7 @@ class basic_journal final : public shared_sync {
   basic_journal(const basic_journal&) = delete;
 
   /// Call it after closing the logs. Empties the journal, unless it has failed. Idempotent.
-  /// @throws system_error: the file system's error. The next open() then restores the logs.
+  /// @throws system_error: the file system's error. The next open() then recovers the logs.
   awaitable<void> close() { return closing_.run(close_parts()); }
 
   awaitable<error_code> make_durable(const std::string& path, std::uint64_t offset,
@@ -80,6 +85,7 @@ class basic_journal final : public shared_sync {
 
   /// The absolute form of open()'s `root`.
   [[nodiscard]] const std::string& root() const noexcept { return root_; }
+  /// The journal's own log, which holds the copies. Use it to watch the size or a failure.
   [[nodiscard]] const basic_append_log<Env>& log() const noexcept { return *log_; }
 
  private:

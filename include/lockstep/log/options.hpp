@@ -1,4 +1,4 @@
-// [building material] The options of a log: they trade safety for speed, and memory for faster reads.
+// The options of a log: they trade safety for speed, and memory for faster reads.
 #pragma once
 
 #include "lockstep/env/env.hpp"
@@ -21,6 +21,7 @@ enum class sync_policy {
   never,
 };
 
+/// A log's sync policy, and its limits on disk space and memory. By default, no crash loses an acknowledged record.
 struct log_options {
   log_options() {}  // not an aggregate: see the compiler notes in CONTRIBUTING.md
 

@@ -1,5 +1,5 @@
-// [building material] Recovery: decides whether a log's files are clean, have a torn tail or are corrupt. These
-// functions are pure; append_log::open() reads the files and acts on the verdict.
+// Recovery: decides whether a log's files are clean, have a torn tail or are corrupt. These functions are pure;
+// append_log::open() reads the files and acts on the verdict.
 //
 // At the first record k that is not good:
 //   C1  k is in a sealed segment                                            -> corrupt
@@ -45,15 +45,15 @@ inline std::size_t end_of_nonzero(bytes_view bytes) noexcept {
   return end;
 }
 
-/// Returns the offset after the last record that has a valid header and an index above `after`, or 0 if there is none.
-/// `bytes` must begin at a multiple of 8 in the file.
-inline std::size_t end_of_later_records(bytes_view bytes, index_t after) noexcept {
-  const index_t most = after + 1 + bytes.size() / log_format::record_header_bytes;
+/// Returns the offset after the last record that has a valid header and an index above `last_good`, or 0 if there is
+/// none. `bytes` must begin at a multiple of 8 in the file.
+inline std::size_t end_of_later_records(bytes_view bytes, index_t last_good) noexcept {
+  const index_t most = last_good + 1 + bytes.size() / log_format::record_header_bytes;
   std::size_t end = 0;
   std::size_t at = 0;
   while (at + log_format::record_header_bytes <= bytes.size()) {
     const index_t index = load_le<std::uint64_t>(bytes.data() + at + 8);
-    if (index > after && index <= most) {
+    if (index > last_good && index <= most) {
       if (const auto header = decode_header(bytes.data() + at)) {
         at += header->total_bytes();
         end = at < bytes.size() ? at : bytes.size();
@@ -93,6 +93,7 @@ segment_scan scan_segment(bytes_view image, const segment_header& header, Visit&
   return scan;
 }
 
+/// Finds where the good records end, without visiting them.
 inline segment_scan scan_segment(bytes_view image, const segment_header& header) {
   return scan_segment(image, header, [](const record&) {});
 }
@@ -103,7 +104,7 @@ enum class log_verdict {
   corrupt,    ///< records that were durable are damaged or missing; no file was changed
 };
 
-/// The rule that decided; see the top of this file. `structure`: a segment is missing, renamed or has a bad header.
+/// The rule that decided; log/recovery.hpp lists them. `structure`: a segment is missing, renamed or has a bad header.
 enum class corruption { none, sealed_segment, watermark, known_durable, in_flight_limit, structure };
 
 /// The result of recovery. `first_bad` and `last_bad` bound the damaged range as far as it is known.
@@ -140,6 +141,7 @@ struct recovery_bounds {
 
 namespace log_codec {
 
+/// Returns a static phrase for messages, such as "checksum mismatch".
 inline const char* explain(record_verdict verdict) noexcept {
   switch (verdict) {
     case record_verdict::ok: return "good";
@@ -159,6 +161,7 @@ inline bool ends_like_a_copy(const segment_scan& scan) noexcept {
          scan.stopped_by == record_verdict::bad_chain;
 }
 
+/// The end of a corruption report that says how to open a log that was copied while it was written.
 inline std::string hint_for_copies(index_t last_good) {
   return " (if this log belongs to no node of a group and is no journal, and was copied while it was written, the copy "
          "is whole up to record " +

@@ -1,4 +1,4 @@
-// [building material] A scrubber's options, and the part of it that catch-up uses.
+// A scrubber's options, and the part of it that catch-up uses.
 #pragma once
 
 #include "lockstep/env/env.hpp"

@@ -1,16 +1,4 @@
-// [building material] scrubber: rereads an open log in the background, and replaces damaged records by other nodes'
-// copies, in place.
-//
-//   lockstep::scrubber scrubber(env, log, options);
-//   source_options.scrubber = &scrubber;    // or follower_options: the other end of each connection is a copy
-//   group.spawn(scrubber.run());
-//
-// Raft nodes and sequencer nodes have one of their own.
-//
-// Limits:
-// - It reads 1.3 MB/s, through the page cache.
-// - A fetched range counts only if the damaged file or the next segment still has its chain, or if it ends the log.
-// - After a record that no copy has, it skips the rest of that segment.
+// scrubber: rereads an open log in the background, and replaces damaged records by other nodes' copies, in place.
 #pragma once
 
 #include "lockstep/base/time.hpp"
@@ -26,10 +14,26 @@
 
 namespace lockstep {
 
+/// Rereads an open log in the background, and repairs damaged records in place from other nodes' copies.
+///
+/// @code
+/// lockstep::scrubber scrubber(env, log, options);
+/// source_options.scrubber = &scrubber;    // or follower_options: the other end of each connection is a copy
+/// group.spawn(scrubber.run());
+/// @endcode
+///
+/// Raft nodes and sequencer nodes have one of their own.
+///
+/// Limits:
+/// - It reads 1.3 MB/s, through the page cache.
+/// - A fetched range counts only if the damaged file or the next segment still has its chain, or if it ends the log.
+/// - After a record that no copy has, it skips the rest of that segment.
+///
 /// The environment and the log must outlive it. Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_scrubber final : public log_repairs {
  public:
+  /// Reads nothing until run() is called.
   basic_scrubber(Env& env, basic_append_log<Env>& log, scrub_options options = {})
       : env_(env), log_(log), options_(std::move(options)), files_(env, log.directory()), changed_(env) {}
 

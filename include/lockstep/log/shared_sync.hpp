@@ -1,5 +1,4 @@
-// [building material] shared_sync: what a log asks of a journal that it shares with other logs. log/journal.hpp
-// implements it.
+// shared_sync: what a log asks of a journal that it shares with other logs. log/journal.hpp implements it.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"
@@ -22,7 +21,7 @@ class shared_sync {
   /// Makes the log in `directory` durable by itself, and voids the journal's copies of its bytes.
   virtual awaitable<error_code> release(const std::string& directory) = 0;
 
-  // --- optional: these let a segment end its life without ever being synced
+  // --- optional: these let a segment be removed without ever being synced
 
   /// The log in `directory` will not write to its segment again. It may remove it, but rewrite it only after release().
   virtual awaitable<error_code> seal(const std::string& directory) { return release(directory); }

@@ -1,4 +1,4 @@
-// [building material] Verifies records that were read with read_unverified(), and tests a single record for damage.
+// Verifies records that were read with read_unverified(), and tests a single record for damage.
 #pragma once
 
 #include "lockstep/base/errors.hpp"

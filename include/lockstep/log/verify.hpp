@@ -1,24 +1,4 @@
-// [building material] verify: proves that a log directory is good, and compares two, without a lock and without
-// changing a file.
-//
-//   const verified_log found = verify_log(env, "/var/lib/me/log");
-//   if (found.report.verdict == log_verdict::corrupt) complain(found.report);
-//
-//   const log_comparison compared = compare_logs(env, "/var/lib/me/log", "/var/lib/other/log");
-//   if (compared.relation == log_relation::diverged) show(compared.first_differing);
-//
-// append_log::open() reads only the unsealed tail and the other segments' headers. verify_log() reads every record. It
-// hashes each payload and checks the chain from the segment's header on. Each segment must end with its successor's
-// base, and the watermark must name a record of this history.
-//
-// A writer may run meanwhile. When it appends, seals, compacts, recycles or truncates, the files can look damaged for a
-// moment. So damage counts only if a second reading finds the same, and a tail is torn only if a second reading gets no
-// further.
-//
-// Limits:
-// - Records that are appended after the start may not be verified.
-// - Checksums detect accidents, not an attacker that rewrites them.
-// - Files are mapped, so a read error of the disk raises SIGBUS.
+// verify: proves that a log directory is good, and compares two, without a lock and without changing a file.
 #pragma once
 
 #include "lockstep/log/detail/segment_reader.hpp"
@@ -39,6 +19,7 @@ enum class verify_depth {
   all,   ///< every record
 };
 
+/// Selects how much verify_log() and compare_logs() read, and with how many threads.
 struct verify_options {
   verify_options() {}  // not an aggregate: see the compiler notes in CONTRIBUTING.md
 
@@ -65,6 +46,28 @@ struct verified_log {
 
 /// Reads and verifies the log in `path`. If a crash interrupted reset() (directory.reset_intent), the result is the
 /// empty log that open() will produce. Blocks while it reads. It is as thread-safe as `env`.
+///
+/// @code
+/// const verified_log found = verify_log(env, "/var/lib/me/log");
+/// if (found.report.verdict == log_verdict::corrupt) complain(found.report);
+///
+/// const log_comparison compared = compare_logs(env, "/var/lib/me/log", "/var/lib/other/log");
+/// if (compared.relation == log_relation::diverged) show(compared.first_differing);
+/// @endcode
+///
+/// append_log::open() reads only the unsealed tail and the other segments' headers. verify_log() reads every record. It
+/// hashes each payload and checks the chain from the segment's header on. Each segment must end with its successor's
+/// base, and the watermark must name a record of this history.
+///
+/// A writer may run meanwhile. When it appends, seals, compacts, recycles or truncates, the files can look damaged for
+/// a moment. So damage counts only if a second reading finds the same, and a tail is torn only if a second reading gets
+/// no further.
+///
+/// Limits:
+/// - Records that are appended after the start may not be verified.
+/// - Checksums detect accidents, not an attacker that rewrites them.
+/// - Files are mapped, so a read error of the disk raises SIGBUS.
+///
 /// @throws system_error naming what can't be read; resource_unavailable_try_again when the files keep changing so that
 ///   no two readings agree.
 template <environment Env>
@@ -76,13 +79,17 @@ verified_log verify_log(Env& env, const std::string& path, const verify_options&
 template <environment Env>
 class basic_log_reader {
  public:
+  /// `log` is what verify_log() returned for `path`.
   basic_log_reader(Env& env, std::string path, verified_log log)
       : env_(env), path_(std::move(path)), log_(std::move(log)) {
     if (log_.directory.reset_intent) log_.directory.segments.clear();
   }
 
+  /// The verification that this reader relies on. It is not refreshed.
   [[nodiscard]] const verified_log& log() const noexcept { return log_; }
+  /// The position before the first record that can be read.
   [[nodiscard]] const position& base() const noexcept { return log_.base; }
+  /// The last good record at the time of the verification.
   [[nodiscard]] const position& last() const noexcept { return log_.report.last_good; }
 
   /// Returns the position at `index`, or nothing if `index` is before base() or after last(). The log must not be
@@ -90,11 +97,12 @@ class basic_log_reader {
   /// @throws system_error: corrupt if a header on the way is invalid.
   std::optional<position> position_at(index_t index);
 
-  /// Calls `visit(const record&)` in order from the record at `from`, or from the first one, until it returns false.
-  /// Verifies all records of the segments that it reads, up to the last one visited; views are valid during the visit.
+  /// Calls `visit(const record&)` in order from the record at `first_index`, or from the first one, until it returns
+  /// false. Verifies all records of the segments that it reads, up to the last one visited; views are valid during the
+  /// visit.
   /// @return corrupt when the records end before last() does.
   template <class Visit>
-  recovery_report for_each(index_t from, Visit&& visit);
+  recovery_report for_each(index_t first_index, Visit&& visit);
 
  private:
   using reader = detail::segment_reader<Env>;
@@ -126,6 +134,7 @@ struct stored_record {
   std::vector<std::byte> payload;
 };
 
+/// The result of compare_logs(): how far the two histories agree, and what follows in each.
 struct log_comparison {
   log_comparison() {}
 

@@ -1,5 +1,5 @@
-// [building material] backlog: the data segments that wait for a connection. Their subchannels take turns, and a long
-// segment leaves in parts. No I/O.
+// backlog: the data segments that wait for a connection. Their subchannels take turns, and a long segment leaves in
+// parts. No I/O.
 #pragma once
 
 #include "lockstep/mux/format.hpp"
@@ -10,13 +10,18 @@
 
 namespace lockstep::mux {
 
+/// The data segments that wait for a connection. Their subchannels take turns, and a long segment leaves in parts.
 class backlog {
  public:
   /// A segment of this size, such as a heartbeat or a vote, is never split.
   static constexpr std::size_t brief_bytes = 512;
 
+  /// Whether no subchannel has a segment waiting.
   [[nodiscard]] bool empty() const noexcept { return queues_.empty(); }
-  [[nodiscard]] bool has_segments_of(const segment_header& of) const { return queues_.contains({of.key, of.stream}); }
+  /// Whether the subchannel that `header` names has a segment waiting.
+  [[nodiscard]] bool has_segments_of(const segment_header& header) const {
+    return queues_.contains({header.key, header.stream});
+  }
 
   /// @return false if that subchannel has enough waiting.
   bool try_append(const segment_header& header, std::span<const bytes_view> payload) {
@@ -27,17 +32,18 @@ class backlog {
     append_segment(own.segments, header, payload);
     return true;
   }
-  void drop(const segment_header& of) { queues_.erase({of.key, of.stream}); }
+  /// Discards the waiting segments of the subchannel that `header` names.
+  void drop(const segment_header& header) { queues_.erase({header.key, header.stream}); }
 
   /// Appends about so many bytes. @return whether a subchannel that was refused has room again.
-  bool take(std::size_t bytes, byte_buffer& into) {
+  bool take(std::size_t bytes, byte_buffer& output) {
     bool made_room = false;
-    for (const std::size_t end = into.size() + bytes; into.size() < end && !queues_.empty();) {
+    for (const std::size_t end = output.size() + bytes; output.size() < end && !queues_.empty();) {
       auto next = queues_.upper_bound(last_served_);
       if (next == queues_.end()) next = queues_.begin();
       last_served_ = next->first;
       queue& own = next->second;
-      own.take(std::max(bytes / queues_.size(), brief_bytes), into);
+      own.take(std::max(bytes / queues_.size(), brief_bytes), output);
       if (!own.is_full() && std::exchange(own.has_refused, false)) made_room = true;
       if (own.empty()) queues_.erase(next);
     }

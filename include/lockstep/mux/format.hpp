@@ -1,5 +1,4 @@
-// [building material] The segments in which many subchannels share one connection (mux/multiplexer.hpp). Little-endian.
-// No I/O.
+// The segments in which many subchannels share one connection (mux/multiplexer.hpp). Little-endian. No I/O.
 //
 // Each frame of the connection has the kind 1, and carries whole segments. An empty frame is a keepalive.
 //
@@ -42,6 +41,7 @@ inline constexpr std::uint64_t paced_frame_id = 1;
 
 enum class operation : std::uint8_t { open = 1, data, credit, close, part, receipt, mark, echo };
 
+/// Names a segment's subchannel and operation. mux/format.hpp has the layout.
 struct segment_header {
   std::uint32_t key = 0;
   std::uint32_t stream = 0;
@@ -55,17 +55,20 @@ struct segment {
   segment_header header;
   bytes_view encoded;
 
+  /// The bytes after the header, as a view into `encoded`.
   [[nodiscard]] bytes_view payload() const noexcept { return encoded.subspan(header_bytes); }
 };
 
+/// The encoded size of a segment with this payload, including its header.
 inline std::size_t segment_bytes(std::span<const bytes_view> payload) noexcept {
   std::size_t bytes = header_bytes;
   for (const bytes_view part : payload) bytes += part.size();
   return bytes;
 }
 
-inline void append_segment(byte_buffer& to, const segment_header& header, std::span<const bytes_view> payload) {
-  std::byte* const at = to.extend(header_bytes);
+/// Encodes one segment at the end of `output`, with the parts of `payload` concatenated.
+inline void append_segment(byte_buffer& output, const segment_header& header, std::span<const bytes_view> payload) {
+  std::byte* const at = output.extend(header_bytes);
   store_le(at, header.key);
   store_le(at + 4, header.stream);
   store_le(at + 8, static_cast<std::uint32_t>(segment_bytes(payload) - header_bytes));
@@ -73,23 +76,23 @@ inline void append_segment(byte_buffer& to, const segment_header& header, std::s
   store_le(at + 13, header.kind);
   store_le(at + 14, header.flags);
   store_le(at + 15, std::uint8_t{0});
-  for (const bytes_view part : payload) to.append(part);
+  for (const bytes_view part : payload) output.append(part);
 }
 
-/// Takes the first segment off `from`. @return nothing, with `from` unchanged, unless it begins with a valid segment.
-inline std::optional<segment> take_segment(bytes_view& from) noexcept {
-  if (from.size() < header_bytes) return std::nullopt;
-  const std::byte* const at = from.data();
+/// Takes the first segment off `input`. @return nothing, with `input` unchanged, unless it begins with a valid segment.
+inline std::optional<segment> take_segment(bytes_view& input) noexcept {
+  if (input.size() < header_bytes) return std::nullopt;
+  const std::byte* const at = input.data();
   const std::size_t length = load_le<std::uint32_t>(at + 8);
   const auto op = static_cast<operation>(load_le<std::uint8_t>(at + 12));
-  if (length > from.size() - header_bytes || at[15] != std::byte{0}) return std::nullopt;
+  if (length > input.size() - header_bytes || at[15] != std::byte{0}) return std::nullopt;
   if (op < operation::open || op > operation::echo) return std::nullopt;
   const std::size_t fixed_length = op == operation::credit || op == operation::echo ? sizeof(std::uint32_t) : 0;
   if (op != operation::data && op != operation::part && length != fixed_length) return std::nullopt;
   const segment found{{load_le<std::uint32_t>(at), load_le<std::uint32_t>(at + 4), op, load_le<std::uint8_t>(at + 13),
                        load_le<std::uint8_t>(at + 14)},
-                      from.first(header_bytes + length)};
-  from = from.subspan(found.encoded.size());
+                      input.first(header_bytes + length)};
+  input = input.subspan(found.encoded.size());
   return found;
 }
 

@@ -1,5 +1,4 @@
-// [building material] lane: one thread's access to the connections of a multiplexer. It opens and accepts the
-// subchannels of its keys.
+// lane: one thread's access to the connections of a multiplexer. It opens and accepts the subchannels of its keys.
 #pragma once
 
 #include "lockstep/mux/subchannel.hpp"
@@ -11,6 +10,8 @@
 
 namespace lockstep::mux {
 
+/// One thread's access to the connections of a multiplexer. It opens and accepts the subchannels of its keys.
+///
 /// Thread safety: none; use it on its executor only.
 class lane {
  public:

@@ -1,8 +1,4 @@
-// [building material] link_window: how many bytes a shared connection may have under way. Pure.
-//
-// Nothing overtakes the bytes in a socket, so the window keeps the link busy and that queue short. The sender puts
-// marks between its segments, and the receiver echoes each with its own clock. That gives the wait in this direction
-// alone. Round trips, as in flow/admission_window.hpp, would let traffic in one direction throttle the other.
+// link_window: how many bytes a shared connection may have under way. Pure.
 #pragma once
 
 #include "lockstep/base/time.hpp"
@@ -14,26 +10,36 @@
 
 namespace lockstep::mux {
 
+/// Learns how many bytes a shared connection may have under way.
+///
+/// Nothing overtakes the bytes in a socket, so the window keeps the link busy and that queue short. The sender puts
+/// marks between its segments, and the receiver echoes each with its own clock. That gives the wait in this direction
+/// alone. Round trips, as in flow/admission_window.hpp, would let traffic in one direction throttle the other.
 class link_window {
  public:
   /// The bytes between two marks. The subchannels share each step equally.
   [[nodiscard]] std::size_t step() const noexcept { return std::clamp(size_ / 8, least_step, most_step); }
+  /// Whether long segments must wait for an echo.
   [[nodiscard]] bool is_full() const noexcept { return under_way_ >= size_; }
   /// Heartbeats may exceed the window a little.
   [[nodiscard]] bool takes_brief_segments() const noexcept { return under_way_ < 2 * size_; }
   /// What the link may carry in the next round trip.
   [[nodiscard]] std::size_t round_trip_bytes() const noexcept { return round_trip_bytes_; }
 
+  /// Counts bytes as under way until the next mark is echoed.
   void on_sent(std::size_t bytes, instant now) noexcept {
     if (unmarked_ == 0) unmarked_since_ = now;
     unmarked_ += bytes;
     under_way_ += bytes;
   }
+  /// Whether half a step() has been sent since the last mark.
   [[nodiscard]] bool needs_mark() const noexcept { return unmarked_ >= step() / 2; }
+  /// Records that a mark was sent, which covers all bytes since the previous one.
   void on_mark(instant now) {
     marks_.push_back({now, unmarked_ == 0 ? now : unmarked_since_, unmarked_, under_way_});
     unmarked_ = 0;
   }
+  /// Whether some mark is still unanswered.
   [[nodiscard]] bool awaits_echo() const noexcept { return !marks_.empty(); }
   /// @param peer_us  the peer's clock, which wraps around. @pre awaits_echo()
   void on_echo(std::uint32_t peer_us, instant now);

@@ -1,11 +1,4 @@
-// [building material] multiplexer: one connection for each pair of machines, which the subchannels of several threads
-// share.
-//
-//   thread 1:  subchannels ── lane ──┐
-//   thread 2:  subchannels ── lane ──┴── multiplexer ══ one channel for each other machine
-//
-// The machine with the lower id dials. Keepalives on the connection stand for all its subchannels: when it is lost,
-// they all fail. mux/format.hpp has the protocol, and raft/host.hpp is the user.
+// multiplexer: one connection for each pair of machines, which the subchannels of several threads share.
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
@@ -30,6 +23,7 @@ struct machine_status {
   std::string trouble;  ///< why the last connection, or the last attempt to connect, has failed
 };
 
+/// This machine's identity, and the timeouts of its shared connections.
 struct multiplexer_options {
   multiplexer_options() {}
 
@@ -41,6 +35,16 @@ struct multiplexer_options {
   duration reconnect_most = std::chrono::seconds(1);
 };
 
+/// Keeps one connection to each other machine, which the subchannels of several threads share.
+///
+/// @code
+/// thread 1:  subchannels ── lane ──┐
+/// thread 2:  subchannels ── lane ──┴── multiplexer ══ one channel for each other machine
+/// @endcode
+///
+/// The machine with the lower id dials. Keepalives on the connection stand for all its subchannels: when it is lost,
+/// they all fail. mux/format.hpp has the protocol, and raft/host.hpp is the user.
+///
 /// Thread safety: none; use it on the environment's executor only. The lanes may run on any threads.
 template <environment Env>
 class basic_multiplexer {
@@ -53,15 +57,16 @@ class basic_multiplexer {
   ~basic_multiplexer() { has_output_->close(); }
 
   /// Keeps a connection to that machine from now on, or changes its address.
-  void set_machine(node_id id, address where);
+  void set_machine(node_id id, address endpoint);
   /// Stops dialling that machine, and drops its connection.
   void forget_machine(node_id id);
 
   /// The server's handshake options. They reject a second process that uses the id of a connected machine.
   [[nodiscard]] channel_options hello() const;
   /// Carries the subchannels of an accepted connection until it ends. Use it as a server's session.
-  awaitable<void> serve(basic_channel<Env>& from);
+  awaitable<void> serve(basic_channel<Env>& accepted);
 
+  /// One entry for each machine that has an address here, in the order of their ids.
   [[nodiscard]] std::vector<machine_status> status() const;
 
   /// Aborts all connections, and waits until they have ended. Idempotent. Cancellation: not honoured.
@@ -138,10 +143,10 @@ basic_multiplexer<Env>::basic_multiplexer(Env& env, multiplexer_options options,
       connections_(env.get_executor()) {}
 
 template <environment Env>
-void basic_multiplexer<Env>::set_machine(node_id id, address where) {
+void basic_multiplexer<Env>::set_machine(node_id id, address endpoint) {
   if (id == options_.channel.node) return;
   machine& other = machines_[id];
-  other.where = std::move(where);
+  other.where = std::move(endpoint);
   if (options_.channel.node < id && !std::exchange(other.dialling, true)) dialling_.spawn(dial(id));
 }
 
@@ -194,11 +199,11 @@ channel_options basic_multiplexer<Env>::hello() const {
 }
 
 template <environment Env>
-awaitable<void> basic_multiplexer<Env>::serve(basic_channel<Env>& from) {
-  if (from.peer().node == 0 || from.peer().node > options_.channel.node) {
+awaitable<void> basic_multiplexer<Env>::serve(basic_channel<Env>& accepted) {
+  if (accepted.peer().node == 0 || accepted.peer().node > options_.channel.node) {
     throw system_error(errc::wrong_node, "only a machine with a lower id may open this connection");
   }
-  co_await run_connection(from);
+  co_await run_connection(accepted);
 }
 
 // --- open connections

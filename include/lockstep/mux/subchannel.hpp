@@ -1,5 +1,5 @@
-// [building material] subchannel: ordered frames over a share of a connection, with flow control of its own. A
-// subchannel whose receiver stalls holds up no other. mux/lane.hpp opens and accepts them.
+// subchannel: ordered frames over a share of a connection, with flow control of its own. A subchannel whose receiver
+// stalls holds up no other. mux/lane.hpp opens and accepts them.
 #pragma once
 
 #include "lockstep/async/wait_list.hpp"
@@ -21,12 +21,14 @@ class subchannel;
 
 /// Senders that wait, in the order of their calls.
 struct sender_queue {
+  /// Waiting senders resume on `executor`.
   explicit sender_queue(const asio::any_io_executor& executor) : changed(executor) {}
 
   /// Shares the queue, because a simulated crash destroys frames and channels in any order.
   class place {
    public:
-    explicit place(std::shared_ptr<sender_queue> in) : of_(std::move(in)) {
+    /// Joins the end of the queue. The destructor leaves it, and wakes the other senders.
+    explicit place(std::shared_ptr<sender_queue> queue) : of_(std::move(queue)) {
       at_ = of_->places.insert(of_->places.end(), this);
     }
     place(const place&) = delete;
@@ -34,6 +36,7 @@ struct sender_queue {
       of_->places.erase(at_);
       of_->changed.notify_all();
     }
+    /// Whether it is this sender's turn.
     [[nodiscard]] bool is_first() const noexcept { return of_->places.front() == this; }
 
    private:
@@ -47,6 +50,7 @@ struct sender_queue {
 
 /// One lane's end of a connection.
 struct port {
+  /// Starts without subchannels. `executor` is the lane's.
   port(std::shared_ptr<wire> shared, const asio::any_io_executor& executor)
       : over(std::move(shared)), senders(std::make_shared<sender_queue>(executor)) {}
 
@@ -55,12 +59,15 @@ struct port {
   std::map<std::pair<std::uint32_t, std::uint32_t>, subchannel*> open;  ///< by key and stream
 };
 
+/// Ordered frames over a share of a connection. A subchannel whose receiver stalls holds up no other.
+///
 /// Frames that have not been received are lost when either side aborts. The destructor aborts.
 /// Thread safety: none; use it on its lane's executor only.
 class subchannel final : public any_channel {
  public:
-  subchannel(std::shared_ptr<port> on, std::uint32_t key, std::uint32_t stream)
-      : port_(std::move(on)),
+  /// Registers with `owner`, but sends nothing. A lane calls this.
+  subchannel(std::shared_ptr<port> owner, std::uint32_t key, std::uint32_t stream)
+      : port_(std::move(owner)),
         key_(key),
         stream_(stream),
         senders_(std::make_shared<sender_queue>(port_->senders->changed.get_executor())),
@@ -97,10 +104,12 @@ class subchannel final : public any_channel {
 
   // --- for the lane
 
+  /// Queues a segment without a payload. It needs no credit.
   void send_control(operation op) { (void)port_->over->try_append({key_, stream_, op}, {}); }
-  void on_segment(const segment& in, time_point at);
-  /// Makes pending and later operations fail with `why`. Only the first call has an effect.
-  void end(error_code why) noexcept;
+  /// Handles a segment from the peer. One that violates flow control ends the subchannel with errc::malformed.
+  void on_segment(const segment& incoming, time_point now);
+  /// Makes pending and later operations fail with `reason`. Only the first call has an effect.
+  void end(error_code reason) noexcept;
 
  private:
   static constexpr duration receipt_interval = std::chrono::milliseconds(100);
@@ -224,17 +233,17 @@ inline void subchannel::on_data(const segment& in) {
   has_input_.notify_one();
 }
 
-inline void subchannel::on_segment(const segment& in, time_point at) {
-  const operation op = in.header.op;
-  const std::size_t credit = op == operation::credit ? load_le<std::uint32_t>(in.payload().data()) : 0;
+inline void subchannel::on_segment(const segment& incoming, time_point now) {
+  const operation op = incoming.header.op;
+  const std::size_t credit = op == operation::credit ? load_le<std::uint32_t>(incoming.payload().data()) : 0;
   if (op == operation::close) {
     end(asio::error::eof);
-  } else if (op == operation::data && has_room_for(in)) {
-    on_data(in);
-  } else if (op == operation::part && has_room_for(in)) {
-    on_part(in.payload(), at);
+  } else if (op == operation::data && has_room_for(incoming)) {
+    on_data(incoming);
+  } else if (op == operation::part && has_room_for(incoming)) {
+    on_part(incoming.payload(), now);
   } else if (op == operation::receipt) {
-    flowed_at_ = at;
+    flowed_at_ = now;
   } else if (op == operation::credit && credit <= uncredited_) {
     uncredited_ -= credit;
     longest_ = std::min(longest_, uncredited_);
@@ -245,9 +254,9 @@ inline void subchannel::on_segment(const segment& in, time_point at) {
   }
 }
 
-inline void subchannel::end(error_code why) noexcept {
+inline void subchannel::end(error_code reason) noexcept {
   if (ended_) return;
-  ended_ = why;
+  ended_ = reason;
   port_->open.erase({key_, stream_});
   has_input_.notify_all();
   senders_->changed.notify_all();

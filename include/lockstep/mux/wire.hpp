@@ -1,5 +1,4 @@
-// [building material] wire: the part of a shared connection that all threads use. Lanes append segments, and the
-// multiplexer takes them.
+// wire: the part of a shared connection that all threads use. Lanes append segments, and the multiplexer takes them.
 #pragma once
 
 #include "lockstep/async/mailbox.hpp"
@@ -15,6 +14,8 @@
 
 namespace lockstep::mux {
 
+/// The part of a shared connection that all threads use. Lanes append segments, and the multiplexer takes them.
+///
 /// Thread safety: full.
 class wire {
  public:
@@ -24,8 +25,8 @@ class wire {
   static constexpr std::size_t small_segment_bytes = std::size_t{16} << 10;
 
   /// @param has_output  receives the peer's id at the first segment after each take().
-  wire(peer_info to, std::size_t frame_limit, std::shared_ptr<detail::mailbox<node_id>> has_output)
-      : peer(std::move(to)), max_segment_bytes(frame_limit), has_output_(std::move(has_output)) {}
+  wire(peer_info remote, std::size_t frame_limit, std::shared_ptr<detail::mailbox<node_id>> has_output)
+      : peer(std::move(remote)), max_segment_bytes(frame_limit), has_output_(std::move(has_output)) {}
 
   const peer_info peer;
   const std::size_t max_segment_bytes;
@@ -63,18 +64,19 @@ class wire {
     (void)try_append(header, {&payload, 1});
   }
 
-  /// Replaces the content of `into` by the segments that may leave now. @return whether waiting senders have room.
-  bool take(byte_buffer& into, const link_window& link = link_window()) {
-    into.clear();
+  /// Replaces the content of `output` by the segments that may leave now. @return whether waiting senders have room.
+  bool take(byte_buffer& output, const link_window& link = link_window()) {
+    output.clear();
     const std::lock_guard lock(mutex_);
-    std::swap(into, queued_);
+    std::swap(output, queued_);
     has_told_ = false;
     room_ = link.is_full() ? 0 : link.step();
     brief_room_ = link.takes_brief_segments() ? link.step() : 0;
-    const bool made_room = backlog_.take(room_, into);
+    const bool made_room = backlog_.take(room_, output);
     return std::exchange(sender_waits_, false) || made_room;
   }
 
+  /// Discards the queued segments, and all that are appended later.
   void close() {
     const std::lock_guard lock(mutex_);
     closed_ = true;

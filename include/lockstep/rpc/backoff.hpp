@@ -1,4 +1,4 @@
-// [building material] backoff: how long to wait before trying again.
+// backoff: how long to wait before trying again.
 #pragma once
 
 #include "lockstep/base/language.hpp"

@@ -1,16 +1,4 @@
 // rpc_client: calls a service at one or more addresses, over whichever connection works.
-//
-// @code
-//   lockstep::rpc_client_options options({address("10.0.0.1:7879"), address("10.0.0.2:7879")}, "kv");
-//   lockstep::rpc_client client(env, options);
-//   constexpr lockstep::rpc_method<std::string, std::optional<std::string>> get{1};   // see rpc/method.hpp
-//   const auto found = co_await client.call(get, key, 2s);
-// @endcode
-//
-// The client connects on first use, reconnects automatically, and moves to the next address when one does not answer.
-//
-// Limits: consecutive calls may reach different servers. Calls are not exactly-once: a call with an unknown outcome is
-// retried only if the caller allows it.
 #pragma once
 
 #include "lockstep/async/gate.hpp"
@@ -40,9 +28,12 @@ enum class rpc_repeat : std::uint8_t {
   always,        ///< for methods that may run twice: reads and idempotent changes
 };
 
+/// The servers that an rpc_client calls, and how long it tries each.
 struct rpc_client_options {
   // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
+  /// Names no server yet: set `where` and `channel.purpose` before use.
   rpc_client_options() { rpc.silence_limit = std::chrono::seconds(4); }
+  /// `purpose` and `cluster` must be those under which the servers offer the service.
   rpc_client_options(std::vector<address> servers, std::string purpose, std::string cluster = {})
       : rpc_client_options() {
     where = std::move(servers);
@@ -66,7 +57,21 @@ struct rpc_client_options {
   std::function<void(const link_report&)> on_change;
 };
 
-/// See the top of this file. Destroying it aborts its connection and the calls under way.
+/// Calls a service at one or more addresses, over whichever connection works.
+///
+/// @code
+/// lockstep::rpc_client_options options({address("10.0.0.1:7879"), address("10.0.0.2:7879")}, "kv");
+/// lockstep::rpc_client client(env, options);
+/// constexpr lockstep::rpc_method<std::string, std::optional<std::string>> get{1};   // see rpc/method.hpp
+/// const auto found = co_await client.call(get, key, 2s);
+/// @endcode
+///
+/// The client connects on first use, reconnects automatically, and moves to the next address when one does not answer.
+///
+/// Limits: consecutive calls may reach different servers. Calls are not exactly-once: a call with an unknown outcome is
+/// retried only if the caller allows it.
+///
+/// Destroying it aborts its connection and the calls under way.
 /// Thread safety: none; everything on the environment's executor.
 template <class Env>
 class basic_rpc_client {
@@ -111,14 +116,14 @@ class basic_rpc_client {
   /// Cancellation: throws operation_aborted.
   awaitable<bool> choose(std::function<awaitable<bool>(peer_type&)> accepts, time_point deadline);
 
-  /// Tries `where` first from now on, and the others if that fails. Drops a connection to another address; its calls
+  /// Tries `endpoint` first from now on, and the others if that fails. Drops a connection to another address; its calls
   /// end with an unknown outcome.
-  void prefer(const address& where) { state_->prefer(where); }
+  void prefer(const address& endpoint) { state_->prefer(endpoint); }
   /// Drops the current connection and moves to the next address.
   void go_on() { state_->go_on(); }
   /// Replaces the addresses. A connection to a removed address stays open until it fails.
-  /// @param where  must not be empty.
-  void set_servers(const std::vector<address>& where);
+  /// @param endpoints  must not be empty.
+  void set_servers(const std::vector<address>& endpoints);
   /// See rpc_peer::extend_timeouts(). Call it before the first call.
   void extend_timeouts(duration idle) noexcept { state_->idle_limit = idle; }
   /// Starts connecting ahead of the first call.
@@ -130,6 +135,7 @@ class basic_rpc_client {
   [[nodiscard]] unsigned failures() const noexcept { return state_->outgoing.report().failures; }
   /// Returns the address of the current connection or of the next attempt.
   [[nodiscard]] const address& where() const noexcept { return state_->outgoing.report().where; }
+  /// Whether a connection takes calls now. False before the first call or connect().
   [[nodiscard]] bool is_connected() const noexcept { return state_->outgoing.is_up(); }
   /// Describes the current connection, or why there is none.
   [[nodiscard]] const link_report& report() const noexcept { return state_->outgoing.report(); }
@@ -422,9 +428,9 @@ void basic_rpc_client<Env>::state::go_on() {
 }
 
 template <class Env>
-void basic_rpc_client<Env>::set_servers(const std::vector<address>& where) {
+void basic_rpc_client<Env>::set_servers(const std::vector<address>& endpoints) {
   state& self = *state_;
-  self.servers = as_servers(where, self.servers);
+  self.servers = as_servers(endpoints, self.servers);
   const auto is_current = [&](const server& each) { return each.where == self.outgoing.report().where; };
   const auto current = std::find_if(self.servers.begin(), self.servers.end(), is_current);
   self.current = static_cast<std::size_t>(current - self.servers.begin());

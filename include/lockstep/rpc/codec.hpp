@@ -1,4 +1,4 @@
-// [building material] Encodes and decodes the fixed parts of rpc messages. No I/O. rpc/format.hpp describes the layout.
+// Encodes and decodes the fixed parts of rpc messages. No I/O. rpc/format.hpp describes the layout.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -12,6 +12,7 @@
 
 namespace lockstep {
 
+/// The payload of the frame that starts a call or a stream.
 struct rpc_request_message {
   std::uint32_t method = 0;
   std::uint32_t time_left_ms = 0;  ///< 0: no limit
@@ -39,6 +40,7 @@ struct rpc_request_message {
   }
 };
 
+/// The payload of the frame that ends a call or a stream with an error.
 struct rpc_failure_message {
   rpc_cause cause = rpc_cause::handler;
   std::uint32_t code = 0;
@@ -65,15 +67,18 @@ struct rpc_failure_message {
   }
 };
 
+/// Allows the server to send so many more bytes of a stream.
 struct rpc_credit_message {
   std::uint32_t bytes = 0;
 
+  /// Returns the frame's payload: one little-endian u32.
   [[nodiscard]] std::array<std::byte, 4> encode() const noexcept {
     std::array<std::byte, 4> payload;
     store_le(payload.data(), bytes);
     return payload;
   }
 
+  /// Returns nothing unless `payload` has exactly four bytes.
   static std::optional<rpc_credit_message> decode(bytes_view payload) noexcept {
     if (payload.size() != 4) return std::nullopt;
     return rpc_credit_message{load_le<std::uint32_t>(payload.data())};

@@ -1,6 +1,6 @@
-// [building material] The rpc messages, one frame each. The caller chooses the frame's id: the low 16 bits are its
-// slot, and the rest is the slot's generation. Both sides call and serve, each with its own ids; the kind determines
-// whose call a frame belongs to. Integers are little-endian.
+// The rpc messages, one frame each. The caller chooses the frame's id: the low 16 bits are its slot, and the rest is
+// the slot's generation. Both sides call and serve, each with its own ids; the kind determines whose call a frame
+// belongs to. Integers are little-endian.
 //
 //   kind     from     payload
 //   request  caller   u32 method | u32 time left in ms, 0 none | u32 credit in bytes, 0 one reply | arguments

@@ -1,18 +1,4 @@
-// [building material] uplink: an outgoing connection that reconnects.
-//
-// @code
-//   lockstep::uplink to_leader(env, where, options, [](lockstep::channel& up) { return follow(up); });
-//   group.spawn(to_leader.run());
-//   const error_code down = co_await to_leader.wait_until_up(env.now() + 3s);
-//   if (down) log(to_leader.report().text);  // why it is down
-// @endcode
-//
-// To make calls over the current connection, the session creates an rpc_peer on up.share(), publishes it to the
-// callers, and awaits its run(). A caller waits until the link is up and calls. It retries if the status is
-// errc::closed without outcome_unknown(), or if the call may run twice. See tests/rpc/retry.cpp.
-//
-// Limits: frames sent on a connection that broke may be lost. The link may go down right after it was reported up. It
-// does not choose among several peers; the caller does that with redirect().
+// uplink: an outgoing connection that reconnects.
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
@@ -39,6 +25,7 @@ enum class link_state : std::uint8_t {
   closed,      ///< closed permanently
 };
 
+/// A link's state and last failure, for logs and status pages.
 struct link_report {
   link_report() {}
 
@@ -52,6 +39,7 @@ struct link_report {
   peer_info peer;             ///< while up
 };
 
+/// A link's handshake, and the backoff between its attempts to connect.
 struct link_options {
   // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
   link_options() {}
@@ -65,6 +53,22 @@ struct link_options {
   std::function<void(const link_report&)> on_change;
 };
 
+/// An outgoing connection that reconnects. Its alias for real::env is `uplink`.
+///
+/// @code
+/// lockstep::uplink to_leader(env, where, options, [](lockstep::channel& up) { return follow(up); });
+/// group.spawn(to_leader.run());
+/// const error_code down = co_await to_leader.wait_until_up(env.now() + 3s);
+/// if (down) log(to_leader.report().text);  // why it is down
+/// @endcode
+///
+/// To make calls over the current connection, the session creates an rpc_peer on up.share(), publishes it to the
+/// callers, and awaits its run(). A caller waits until the link is up and calls. It retries if the status is
+/// errc::closed without outcome_unknown(), or if the call may run twice. See tests/rpc/retry.cpp.
+///
+/// Limits: frames sent on a connection that broke may be lost. The link may go down right after it was reported up. It
+/// does not choose among several peers; the caller does that with redirect().
+///
 /// Connects, completes the handshake and runs a session. When the session ends, reconnects with exponential backoff.
 /// Thread safety: none; everything on the environment's executor.
 template <class Env>
@@ -76,7 +80,7 @@ class basic_link {
   using session_type = std::function<awaitable<void>(channel_type&)>;
 
   /// `env` must outlive the link.
-  basic_link(Env& env, address where, link_options options, session_type session);
+  basic_link(Env& env, address endpoint, link_options options, session_type session);
   basic_link(const basic_link&) = delete;
   basic_link& operator=(const basic_link&) = delete;
   ~basic_link();
@@ -96,7 +100,9 @@ class basic_link {
     return report_.state == link_state::up && in_session_ && channel_ && channel_->is_open() && !channel_->is_retired();
   }
 
+  /// The current state and the last failure. The link updates it in place.
   [[nodiscard]] const link_report& report() const noexcept { return report_; }
+  /// How long a session must last to reset the backoff.
   [[nodiscard]] duration stable_after() const noexcept { return options_.stable_after; }
 
   /// Ends the current backoff. If called from on_change, skips the backoff that is about to start.
@@ -105,12 +111,12 @@ class basic_link {
     pause_.cancel();
   }
 
-  /// If `where` is another address, drops the current connection, connects there without delay, and resets the failure
-  /// count.
-  void redirect(address where);
+  /// If `endpoint` is another address, drops the current connection, connects there without delay, and resets the
+  /// failure count.
+  void redirect(address endpoint);
 
   /// Sets the address of the next attempt without changing the backoff. Use it to rotate among peers that may be down.
-  void aim(address where) { report_.where = std::move(where); }
+  void aim(address endpoint) { report_.where = std::move(endpoint); }
 
   /// Adds `extra` to the connect and handshake timeouts of the following attempts.
   void extend_timeouts(duration extra) noexcept { extra_time_ = extra; }
@@ -160,7 +166,7 @@ basic_link<Env>::~basic_link() {
 }
 
 template <class Env>
-basic_link<Env>::basic_link(Env& env, address where, link_options options, session_type session)
+basic_link<Env>::basic_link(Env& env, address endpoint, link_options options, session_type session)
     : env_(env),
       options_(std::move(options)),
       session_(std::move(session)),
@@ -174,7 +180,7 @@ basic_link<Env>::basic_link(Env& env, address where, link_options options, sessi
                    return detail::never;
                  }),
       gate_(env.get_executor()) {
-  report_.where = std::move(where);
+  report_.where = std::move(endpoint);
   report_.since = env.now();
 }
 
@@ -288,9 +294,9 @@ awaitable<error_code> basic_link<Env>::wait_until_up(time_point deadline) {
 }
 
 template <class Env>
-void basic_link<Env>::redirect(address where) {
-  if (report_.where == where || report_.state == link_state::closed) return;
-  report_.where = std::move(where);
+void basic_link<Env>::redirect(address endpoint) {
+  if (report_.where == endpoint || report_.state == link_state::closed) return;
+  report_.where = std::move(endpoint);
   redirected_ = true;
   if (channel_) channel_->abort();
   retry_now();

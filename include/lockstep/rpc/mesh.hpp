@@ -1,29 +1,4 @@
-// [building material] mesh: connects every member of a cluster to every other, for blocks that exchange messages.
-//
-//   lockstep::mesh_options options;
-//   options.cluster = "chat";
-//   options.id = 2;
-//   lockstep::mesh mesh(env, options);
-//   mesh.on(kind, [&](node_id from, const frame_view& frame) { return block.hear(from, frame); });
-//   lockstep::server_options serving;
-//   serving.channel = mesh.hello();
-//   lockstep::server server(env, env.listen(where, ec), serving);
-//   server.on(options.purpose, [&](lockstep::channel& from) { return mesh.serve(from); });
-//   mesh.set_members({{1, {"10.0.0.1", 5001}}, {2, {"10.0.0.2", 5001}}, {3, {"10.0.0.3", 5001}}});
-//   mesh.post(3, kind, id, payload);
-//
-// Each node dials every other member and reconnects with backoff. It sends only on connections that it dialled, and
-// receives on those that it accepted. So it can send to a node as soon as that node is reachable again.
-//
-// The frames from one node are handled one at a time, in the order in which they were sent.
-//
-// Limits: frames are lost with their connection, so repeat unanswered requests in on_renewal(). Bulk data delays other
-// frames on the same mesh, such as heartbeats. Give it a second mesh, with another purpose, on the same server:
-//
-//   data_options.purpose = "data";
-//   data_options.channel = mesh.hello();   // shares this node's incarnation and the first mesh's admission check
-//   lockstep::mesh data(env, data_options);
-//   serving.channel = data.hello();
+// mesh: connects every member of a cluster to every other, for blocks that exchange messages.
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
@@ -53,6 +28,7 @@ namespace lockstep {
 /// The frame kinds that lockstep's blocks send over a mesh. A program's own kinds start at 16.
 enum class mesh_kind : std::uint8_t { election = 1, membership = 2, sequencer = 3 };
 
+/// This node's identity in a mesh, and the timeouts of its connections.
 struct mesh_options {
   // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
   mesh_options() {}
@@ -95,7 +71,38 @@ struct mesh_peer {
   std::string trouble;  ///< the text of the last event while it is not connected
 };
 
-/// See the top of this file. The mesh must outlive the sessions that it serves; close() ends them.
+/// Connects every member of a cluster to every other, for blocks that exchange messages.
+///
+/// @code
+/// lockstep::mesh_options options;
+/// options.cluster = "chat";
+/// options.id = 2;
+/// lockstep::mesh mesh(env, options);
+/// mesh.on(kind, [&](node_id from, const frame_view& frame) { return block.hear(from, frame); });
+/// lockstep::server_options serving;
+/// serving.channel = mesh.hello();
+/// lockstep::server server(env, env.listen(where, ec), serving);
+/// server.on(options.purpose, [&](lockstep::channel& from) { return mesh.serve(from); });
+/// mesh.set_members({{1, {"10.0.0.1", 5001}}, {2, {"10.0.0.2", 5001}}, {3, {"10.0.0.3", 5001}}});
+/// mesh.post(3, kind, id, payload);
+/// @endcode
+///
+/// Each node dials every other member and reconnects with backoff. It sends only on connections that it dialled, and
+/// receives on those that it accepted. So it can send to a node as soon as that node is reachable again.
+///
+/// The frames from one node are handled one at a time, in the order in which they were sent.
+///
+/// Limits: frames are lost with their connection, so repeat unanswered requests in on_renewal(). Bulk data delays other
+/// frames on the same mesh, such as heartbeats. Give it a second mesh, with another purpose, on the same server:
+///
+/// @code
+/// data_options.purpose = "data";
+/// data_options.channel = mesh.hello();   // shares this node's incarnation and the first mesh's admission check
+/// lockstep::mesh data(env, data_options);
+/// serving.channel = data.hello();
+/// @endcode
+///
+/// The mesh must outlive the sessions that it serves; close() ends them.
 /// Thread safety: none; everything on the environment's executor.
 template <environment Env>
 class basic_mesh {
@@ -113,19 +120,20 @@ class basic_mesh {
   ~basic_mesh();
 
   /// Registers the one handler for `kind`, which is 1 to 255. Call it before the first connection.
-  basic_mesh& on(std::uint8_t kind, handler with);
-  basic_mesh& on(mesh_kind kind, handler with) { return on(static_cast<std::uint8_t>(kind), std::move(with)); }
+  basic_mesh& on(std::uint8_t kind, handler callback);
+  /// Registers the handler for the frames of one of lockstep's own blocks.
+  basic_mesh& on(mesh_kind kind, handler callback) { return on(static_cast<std::uint8_t>(kind), std::move(callback)); }
 
   /// Adds a listener, which receives every event and must not throw. Call it before the first connection.
-  basic_mesh& on_event(listener with);
+  basic_mesh& on_event(listener callback);
   /// Adds a listener for each new connection to or from a node. Earlier frames in that direction may be lost.
-  basic_mesh& on_renewal(std::function<void(node_id other)> with) {
-    renewals_.push_back(std::move(with));
+  basic_mesh& on_renewal(std::function<void(node_id other)> callback) {
+    renewals_.push_back(std::move(callback));
     return *this;
   }
 
   /// Sets mesh_options::life. Call it before hello() and the first connection.
-  void set_life(std::uint64_t life) noexcept { options_.life = life; }
+  void set_life(std::uint64_t incarnation) noexcept { options_.life = incarnation; }
 
   /// Sets the nodes to connect to, which may include this one. A connection to a removed member stays open until it
   /// ends by itself, so that final messages still arrive.
@@ -133,26 +141,27 @@ class basic_mesh {
 
   /// Sends a copy of a frame without suspending. For `id` and `flags`, see basic_channel::send().
   /// @return false if there is no connection or its queue is full.
-  bool post(node_id to, std::uint8_t kind, std::uint64_t id, std::span<const bytes_view> parts,
+  bool post(node_id receiver, std::uint8_t kind, std::uint64_t id, std::span<const bytes_view> parts,
             std::uint8_t flags = frame_flag::none);
-  bool post(node_id to, std::uint8_t kind, std::uint64_t id, bytes_view payload,
+  /// Sends a copy of a payload in one piece. @return false if there is no connection or its queue is full.
+  bool post(node_id receiver, std::uint8_t kind, std::uint64_t id, bytes_view payload,
             std::uint8_t flags = frame_flag::none) {
-    return post(to, kind, id, std::span<const bytes_view>(&payload, 1), flags);
+    return post(receiver, kind, id, std::span<const bytes_view>(&payload, 1), flags);
   }
 
   /// Sends a frame to an address, which need not belong to a member. Without a connection, the mesh makes one attempt
   /// to connect and queues a few frames meanwhile.
-  void post(const address& to, std::uint8_t kind, std::uint64_t id, bytes_view payload);
+  void post(const address& receiver, std::uint8_t kind, std::uint64_t id, bytes_view payload);
 
   /// Sends a frame, and waits while the queue is full. `parts` and their bytes must stay valid until completion.
   /// @return no error if the connection took the frame; otherwise not_connected, the connection's error, or timed_out
   ///   if the frame was withdrawn at `deadline`.
   /// Cancellation: the frame is withdrawn, or sent whole.
-  awaitable<error_code> send(node_id to, std::uint8_t kind, std::uint64_t id, std::span<const bytes_view> parts,
+  awaitable<error_code> send(node_id receiver, std::uint8_t kind, std::uint64_t id, std::span<const bytes_view> parts,
                              std::uint8_t flags = frame_flag::none, time_point deadline = time_point::max());
 
   /// Receives the frames of an accepted connection until it ends. Use it as a server's session.
-  awaitable<void> serve(channel_type& from);
+  awaitable<void> serve(channel_type& accepted);
 
   /// Returns the channel options for the server. They identify this node, and refuse other clusters and a second
   /// process with a member's id. Do not use them after the mesh is destroyed.
@@ -161,14 +170,18 @@ class basic_mesh {
   /// Ends all connections and waits for their handlers. Idempotent. Cancellation: not honoured.
   awaitable<void> close() { return closing_.run(close_parts()); }
 
+  /// This node's id, as it appears in the handshakes.
   [[nodiscard]] node_id id() const noexcept { return options_.id; }
+  /// The name that every peer must present.
   [[nodiscard]] const std::string& cluster() const noexcept { return options_.cluster; }
+  /// This node's incarnation; see mesh_options::life.
   [[nodiscard]] std::uint64_t life() const noexcept { return options_.life; }
   /// Whether frames can be sent to that member.
-  [[nodiscard]] bool connected(node_id to) const noexcept;
+  [[nodiscard]] bool connected(node_id receiver) const noexcept;
+  /// Whether that member is connected, and when long frames to and from it last made progress.
   [[nodiscard]] mesh_link link_to(node_id other) const noexcept;
   /// Whether that incarnation of a node (see mesh_options::life) is connected, in either direction.
-  [[nodiscard]] bool connected_process(node_id id, std::uint64_t life) const noexcept;
+  [[nodiscard]] bool connected_process(node_id id, std::uint64_t incarnation) const noexcept;
   /// Returns the status of all members except this node.
   [[nodiscard]] std::vector<mesh_peer> status() const;
 

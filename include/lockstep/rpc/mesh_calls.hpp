@@ -1,13 +1,4 @@
-// [building material] mesh_calls: requests and replies between the members of a mesh, over its existing connections.
-//
-//   lockstep::mesh_calls calls(env, mesh, 20, 21);   // the kinds of the frames with questions and with answers
-//   calls.serve([&](node_id from, bytes_view question, byte_buffer& answer) -> awaitable<void> { … });
-//   lockstep::byte_buffer answer;
-//   const error_code failed = co_await calls.ask(3, question, answer, 2s);
-//
-// Use it for short requests between nodes, which handle them concurrently. Clients and streams use rpc/client.hpp.
-//
-// Limits: a node may have acted on a request that it did not answer.
+// mesh_calls: requests and replies between the members of a mesh, over its existing connections.
 #pragma once
 
 #include "lockstep/async/gate.hpp"
@@ -27,7 +18,20 @@
 
 namespace lockstep {
 
-/// See the top of this file. Thread safety: none; everything on the environment's executor.
+/// Requests and replies between the members of a mesh, over its existing connections.
+///
+/// @code
+/// lockstep::mesh_calls calls(env, mesh, 20, 21);   // the kinds of the frames with questions and with answers
+/// calls.serve([&](node_id from, bytes_view question, byte_buffer& answer) -> awaitable<void> { … });
+/// lockstep::byte_buffer answer;
+/// const error_code failed = co_await calls.ask(3, question, answer, 2s);
+/// @endcode
+///
+/// Use it for short requests between nodes, which handle them concurrently. Clients and streams use rpc/client.hpp.
+///
+/// Limits: a node may have acted on a request that it did not answer.
+///
+/// Thread safety: none; everything on the environment's executor.
 template <environment Env>
 class basic_mesh_calls {
  public:
@@ -37,24 +41,25 @@ class basic_mesh_calls {
   using limited_handler = std::function<awaitable<void>(node_id from, bytes_view question, byte_buffer& answer,
                                                         std::optional<duration> limit)>;
 
-  /// Construct it before the mesh's first connection. `env` and `over` must outlive this object, and the mesh must be
-  /// closed before this object is destroyed.
-  basic_mesh_calls(Env& env, basic_mesh<Env>& over, std::uint8_t question_kind, std::uint8_t answer_kind);
+  /// Construct it before the mesh's first connection. `env` and `transport` must outlive this object, and the mesh must
+  /// be closed before this object is destroyed.
+  basic_mesh_calls(Env& env, basic_mesh<Env>& transport, std::uint8_t question_kind, std::uint8_t answer_kind);
   basic_mesh_calls(const basic_mesh_calls&) = delete;
 
   /// Sets the handler; call it before the first connection. A request gets no reply if the handler is unset or throws.
-  void serve(handler with) {
-    if (!with) return serve_with_limit({});
-    serve_with_limit([plain = std::move(with)](node_id from, bytes_view question, byte_buffer& answer,
-                                               std::optional<duration>) { return plain(from, question, answer); });
+  void serve(handler callback) {
+    if (!callback) return serve_with_limit({});
+    serve_with_limit([plain = std::move(callback)](node_id from, bytes_view question, byte_buffer& answer,
+                                                   std::optional<duration>) { return plain(from, question, answer); });
   }
-  void serve_with_limit(limited_handler with) { answers_ = std::move(with); }
+  /// Like serve(), for a handler that needs to know how long its caller waits.
+  void serve_with_limit(limited_handler callback) { answers_ = std::move(callback); }
 
   /// Sends `question`, and appends the reply to `answer`. Waits while the connection has no room.
   /// @param limit  may be duration::max(): the call still ends if its reply may have been lost.
   /// @return no error; not_connected if it was not sent; timed_out; or closed if the connection broke or after close().
   /// Cancellation: operation_aborted.
-  awaitable<error_code> ask(node_id whom, bytes_view question, byte_buffer& answer, duration limit);
+  awaitable<error_code> ask(node_id receiver, bytes_view question, byte_buffer& answer, duration limit);
 
   /// Fails the pending requests to one node with `closed`. @param gone  0: to all nodes.
   void fail_calls_to(node_id gone);
@@ -125,10 +130,10 @@ using mesh_calls = basic_mesh_calls<real::env>;
 // --- implementation
 
 template <environment Env>
-basic_mesh_calls<Env>::basic_mesh_calls(Env& env, basic_mesh<Env>& over, std::uint8_t question_kind,
+basic_mesh_calls<Env>::basic_mesh_calls(Env& env, basic_mesh<Env>& transport, std::uint8_t question_kind,
                                         std::uint8_t answer_kind)
     : env_(env),
-      mesh_(over),
+      mesh_(transport),
       question_kind_(question_kind),
       answer_kind_(answer_kind),
       answering_(env.get_executor()),
@@ -152,7 +157,7 @@ basic_mesh_calls<Env>::basic_mesh_calls(Env& env, basic_mesh<Env>& over, std::ui
 }
 
 template <environment Env>
-awaitable<error_code> basic_mesh_calls<Env>::ask(node_id whom, bytes_view question, byte_buffer& answer,
+awaitable<error_code> basic_mesh_calls<Env>::ask(node_id receiver, bytes_view question, byte_buffer& answer,
                                                  duration limit) {
   if (callers_.is_closed()) co_return errc::closed;
   struct entry {
@@ -167,11 +172,11 @@ awaitable<error_code> basic_mesh_calls<Env>::ask(node_id whom, bytes_view questi
     const gate::holder inside;
     const std::uint64_t id;
   };
-  waiting self(env_, whom, answer);
+  waiting self(env_, receiver, answer);
   const entry listed(*this, self, next_id(limit));
   const time_point deadline = saturating_add(env_.now(), limit);
-  if (!mesh_.post(whom, question_kind_, listed.id, question)) {
-    const error_code failed = co_await send_later(whom, question_kind_, listed.id, question, deadline);
+  if (!mesh_.post(receiver, question_kind_, listed.id, question)) {
+    const error_code failed = co_await send_later(receiver, question_kind_, listed.id, question, deadline);
     if (failed) co_return failed;
   }
   const auto caller = co_await this_coro::cancellation_state;
@@ -182,8 +187,8 @@ awaitable<error_code> basic_mesh_calls<Env>::ask(node_id whom, bytes_view questi
     if (woken && caller.cancelled() == asio::cancellation_type::none) continue;
     if (!woken && env_.now() >= self.lost_at) self.is_lost = true;
     if (woken || deadline != time_point::max()) break;
-    heard = std::max(answered_at_, mesh_.link_to(whom).flowed_at());
-    if (env_.now() - heard >= silence_limit || newest_answered_[whom] >= self.began + overtaken_limit)
+    heard = std::max(answered_at_, mesh_.link_to(receiver).flowed_at());
+    if (env_.now() - heard >= silence_limit || newest_answered_[receiver] >= self.began + overtaken_limit)
       self.is_lost = true;
   }
   if (self.is_answered) co_return error_code();

@@ -1,4 +1,4 @@
-// [building material] mesh_link: what a mesh knows of its connections with one member. Plain data.
+// mesh_link: what a mesh knows of its connections with one member. Plain data.
 #pragma once
 
 #include "lockstep/env/env.hpp"
@@ -14,6 +14,7 @@ struct mesh_link {
   time_point received_at{};  ///< the same for one from the member
   duration round_trip{};     ///< the shortest time that connecting has taken
 
+  /// When a long frame last made progress in either direction.
   [[nodiscard]] time_point flowed_at() const noexcept { return std::max(sent_at, received_at); }
 };
 

@@ -1,14 +1,4 @@
 // rpc_method: a method's number with the types of its arguments and result, which both sides share.
-//
-// @code
-//   constexpr lockstep::rpc_method<reading, std::uint64_t> report{1};
-//   service.on(report, [&](reading got) -> awaitable<std::uint64_t> { co_return store(got); });
-//   const auto number = co_await client.call(report, measured, 5s);
-//   std::cout << number.value();   // throws if the call failed
-// @endcode
-//
-// The bytes are those of write_value() (base/values.hpp), so either side may use the bare number instead. Bytes that do
-// not decode end the call or the stream with errc::remote_failure.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"
@@ -26,6 +16,16 @@ namespace lockstep {
 struct rpc_nothing {};
 
 /// A method with one result.
+///
+/// @code
+/// constexpr lockstep::rpc_method<reading, std::uint64_t> report{1};
+/// service.on(report, [&](reading got) -> awaitable<std::uint64_t> { co_return store(got); });
+/// const auto number = co_await client.call(report, measured, 5s);
+/// std::cout << number.value();   // throws if the call failed
+/// @endcode
+///
+/// The bytes are those of write_value() (base/values.hpp), so either side may use the bare number instead. Bytes that
+/// do not decode end the call or the stream with errc::remote_failure.
 template <class Arguments, class Result = rpc_nothing>
 struct rpc_method {
   std::uint32_t number;
@@ -41,8 +41,11 @@ struct rpc_stream_method {
 template <class Result>
 class rpc_result : public rpc_status {
  public:
+  /// A failed result with errc::closed.
   rpc_result() : rpc_status(errc::closed) {}  // asio::co_spawn() needs it
+  /// A result without a value. `failed` must not be ok().
   explicit rpc_result(rpc_status failed) : rpc_status(std::move(failed)) {}
+  /// A result that is ok() and holds a value.
   rpc_result(std::in_place_t /*succeeded*/, Result got) : value_(std::move(got)) {}
 
   /// @throws system_error unless ok().
@@ -50,6 +53,7 @@ class rpc_result : public rpc_status {
     throw_if_failed();
     return value_.value();
   }
+  /// Moves the result out. @throws system_error unless ok().
   [[nodiscard]] Result value() && {
     throw_if_failed();
     return std::move(value_.value());
@@ -72,12 +76,13 @@ inline std::string undecodable_rpc(const char* what, std::uint32_t method) {
 template <class Item, class Stream>
 class rpc_reader {
  public:
+  /// Use basic_rpc_peer::open_stream(). `method` appears only in error texts.
   rpc_reader(Stream items, std::uint32_t method) : items_(std::move(items)), method_(method) {}
 
   /// @return nothing once the stream has ended; status() then gives the reason.
-  awaitable<std::optional<Item>> next(duration patience = duration(0)) {
+  awaitable<std::optional<Item>> next(duration idle_timeout = duration(0)) {
     if (!undecodable_.ok()) co_return std::nullopt;
-    const std::optional<bytes_view> bytes = co_await items_.next(patience);
+    const std::optional<bytes_view> bytes = co_await items_.next(idle_timeout);
     if (!bytes) co_return std::nullopt;
     std::optional<Item> item = read_value<Item>(*bytes);
     if (!item) {
@@ -86,7 +91,9 @@ class rpc_reader {
     }
     co_return item;
   }
+  /// How the stream ended; ok while it is open. An item that does not decode gives errc::remote_failure.
   [[nodiscard]] const rpc_status& status() const noexcept { return undecodable_.ok() ? items_.status() : undecodable_; }
+  /// Cancels the stream's handler. Items that have already arrived can still be read.
   void cancel() noexcept { items_.cancel(); }
 
  private:

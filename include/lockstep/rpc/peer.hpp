@@ -1,21 +1,4 @@
-// [building material] rpc_peer: calls and streams over a channel, in both directions at once.
-//
-// @code
-//   lockstep::rpc_service service;
-//   service.on(1, echo);                       // awaitable<void> echo(const rpc_request& in, rpc_reply& out)
-//   lockstep::rpc_peer peer(std::move(channel), service);
-//   group.spawn(peer.run());
-//   lockstep::byte_buffer result;
-//   const lockstep::rpc_status status = co_await peer.call(1, arguments, result, 500ms);
-// @endcode
-//
-// rpc/format.hpp describes the messages.
-//
-// Limits:
-// - Calls are not exactly-once. A call with an unknown outcome may have taken effect (see rpc_status), so make handlers
-//   idempotent or number the requests.
-// - Concurrent calls have no order, and there is no fairness between methods.
-// - A cancelled handler may not stop at once.
+// rpc_peer: calls and streams over a channel, in both directions at once.
 #pragma once
 
 #include "lockstep/async/detail/cancellation_point.hpp"
@@ -40,6 +23,7 @@ template <class Env, class Stream = typename Env::stream>
 class basic_rpc_stream {
  public:
   basic_rpc_stream(basic_rpc_stream&&) noexcept = default;
+  /// Cancels this stream, and takes that of `other`.
   basic_rpc_stream& operator=(basic_rpc_stream&& other) noexcept {
     if (this != &other) {
       cancel();
@@ -52,10 +36,11 @@ class basic_rpc_stream {
 
   /// Returns the next item, which is valid until the next call. Returns nothing once the stream has ended; status()
   /// then gives the reason. Reading grants the server credit for more items.
-  /// @param patience  the stream ends with timed_out if no item arrives for this long; 0: no limit. Only the time spent
+  /// @param idle_timeout  the stream ends with timed_out if no item arrives for this long; 0: no limit. Only the time
+  /// spent
   ///   in this call counts, and not while a long frame arrives, which may be the item or be ahead of it.
   /// Cancellation: no item is lost.
-  awaitable<std::optional<bytes_view>> next(duration patience = duration(0));
+  awaitable<std::optional<bytes_view>> next(duration idle_timeout = duration(0));
 
   /// Returns how the stream ended; ok while it is open.
   [[nodiscard]] const rpc_status& status() const noexcept { return call_->status; }
@@ -72,11 +57,11 @@ class basic_rpc_stream {
 
   /// Shortens the stream's deadline for a scope.
   struct shorter_deadline {
-    shorter_deadline(state& in, typename state::stream_call& stream, duration patience) : of(stream) {
+    shorter_deadline(state& in, typename state::stream_call& stream, duration idle_timeout) : of(stream) {
       of.own_deadline = of.deadline;
-      of.patience = patience;
-      if (patience == duration(0)) return;
-      in.watch(of, std::min(of.deadline, saturating_add(in.channel.environment().now(), patience)));
+      of.patience = idle_timeout;
+      if (idle_timeout == duration(0)) return;
+      in.watch(of, std::min(of.deadline, saturating_add(in.channel.environment().now(), idle_timeout)));
     }
     shorter_deadline(const shorter_deadline&) = delete;
     ~shorter_deadline() {
@@ -95,15 +80,32 @@ class basic_rpc_stream {
 /// Nothing is received unless run() is running. When it ends, so does every call and handler.
 /// rpc_options bounds the calls, handlers and stream windows. A request is held while many bytes of answers are unsent.
 /// The destructor aborts, so let run() end first. Thread safety: none; use it on the channel's executor.
+///
+/// @code
+/// lockstep::rpc_service service;
+/// service.on(1, echo);                       // awaitable<void> echo(const rpc_request&, rpc_reply&)
+/// lockstep::rpc_peer peer(std::move(channel), service);
+/// group.spawn(peer.run());
+/// lockstep::byte_buffer result;
+/// const lockstep::rpc_status status = co_await peer.call(1, arguments, result, 500ms);
+/// @endcode
+///
+/// rpc/format.hpp describes the messages.
+///
+/// Limits:
+/// - Calls are not exactly-once. A call with an unknown outcome may have taken effect (see rpc_status), so make
+///   handlers idempotent or number the requests.
+/// - Concurrent calls have no order, and there is no fairness between methods.
+/// - A cancelled handler may not stop at once.
 template <class Env, class Stream = typename Env::stream>
 class basic_rpc_peer {
  public:
   using channel_type = basic_channel<Env, Stream>;
   using stream_type = basic_rpc_stream<Env, Stream>;
 
-  /// `over` must have completed its handshake. `served` has the methods that the other side may call, and must outlive
-  /// the peer. A server passes `shared`, to bound the memory of all its peers.
-  basic_rpc_peer(channel_type over, const rpc_service& served, rpc_options options = rpc_options(),
+  /// `connection` must have completed its handshake. `served` has the methods that the other side may call, and must
+  /// outlive the peer. A server passes `shared`, to bound the memory of all its peers.
+  basic_rpc_peer(channel_type connection, const rpc_service& served, rpc_options options = rpc_options(),
                  std::shared_ptr<detail::server_backlog> shared = nullptr);
   basic_rpc_peer(const basic_rpc_peer&) = delete;
   basic_rpc_peer& operator=(const basic_rpc_peer&) = delete;
@@ -159,10 +161,13 @@ class basic_rpc_peer {
 
   /// False once calls are refused: after close(), abort(), the peer's goodbye, or the connection's end.
   [[nodiscard]] bool is_open() const { return state_->reason_to_refuse().code() != errc::closed; }
+  /// The identity that the other side gave in its handshake.
   [[nodiscard]] const peer_info& peer() const noexcept { return state_->channel.peer(); }
   /// See basic_channel::flowed_at().
   [[nodiscard]] time_point flowed_at() const noexcept { return state_->channel.flowed_at(); }
+  /// The open calls and streams from this side, which rpc_options::max_calls limits.
   [[nodiscard]] std::size_t calls_under_way() const noexcept { return state_->calls(); }
+  /// The other side's requests that are being handled here; see rpc_options::max_requests.
   [[nodiscard]] std::size_t requests_under_way() const noexcept { return state_->requests(); }
 
  private:
@@ -204,9 +209,9 @@ void basic_rpc_stream<Env, Stream>::cancel() noexcept {
 }
 
 template <class Env, class Stream>
-basic_rpc_peer<Env, Stream>::basic_rpc_peer(channel_type over, const rpc_service& served, rpc_options options,
+basic_rpc_peer<Env, Stream>::basic_rpc_peer(channel_type connection, const rpc_service& served, rpc_options options,
                                             std::shared_ptr<detail::server_backlog> shared)
-    : state_(std::make_shared<state>(std::move(over), served, options, std::move(shared))) {}
+    : state_(std::make_shared<state>(std::move(connection), served, options, std::move(shared))) {}
 
 template <class Env, class Stream>
 basic_rpc_peer<Env, Stream>::~basic_rpc_peer() {
@@ -377,7 +382,7 @@ awaitable<basic_rpc_stream<Env, Stream>> basic_rpc_peer<Env, Stream>::open_strea
 }
 
 template <class Env, class Stream>
-awaitable<std::optional<bytes_view>> basic_rpc_stream<Env, Stream>::next(duration patience) {
+awaitable<std::optional<bytes_view>> basic_rpc_stream<Env, Stream>::next(duration idle_timeout) {
   auto& of = *call_;
   of.window.note_read(std::exchange(of.last_cost, 0));
   state_->give_credit(of);
@@ -396,7 +401,7 @@ awaitable<std::optional<bytes_view>> basic_rpc_stream<Env, Stream>::next(duratio
     }
     if (of.ended) co_return std::nullopt;
     of.window.note_wait();
-    const shorter_deadline limit(*state_, of, patience);
+    const shorter_deadline limit(*state_, of, idle_timeout);
     detail::parked waiter;
     co_await waiter.wait(state_->executor, of.waiter);
     if (waiter.result()) throw system_error(waiter.result(), "next item");

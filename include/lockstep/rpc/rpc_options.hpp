@@ -1,4 +1,4 @@
-// [building material] The limits and timeouts of an rpc peer.
+// The limits and timeouts of an rpc peer.
 #pragma once
 
 #include "lockstep/env/env.hpp"
@@ -7,6 +7,7 @@
 
 namespace lockstep {
 
+/// The limits and timeouts of the calls on one connection.
 struct rpc_options {
   // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
   rpc_options() {}

@@ -1,12 +1,5 @@
 // serve(): runs members of any groups, and a program's own services, behind one port, and stops them in the right
 // order.
-//
-//   const auto member = co_await raft::member<kv>::open(env, options, machine);
-//   co_await serve(env, *member, address("0.0.0.0:7101"));      // until it is cancelled
-//   co_await serve(env, address("0.0.0.0:7101"), *member, *elected, served_as("orders", my_rpc));
-//
-// A member is a raft::node, raft::member, raft::mesh_member, shipping::member, election::member, sequencer::member or
-// state_member.
 #pragma once
 
 #include "lockstep/async/first_failure.hpp"
@@ -32,11 +25,13 @@ class served_as {
   served_as(std::string purpose, Service& service, std::string cluster = {})
       : purpose_(std::move(purpose)), service_(&service), cluster_(std::move(cluster)) {}
 
+  /// The identity that serve() presents to this part's clients: the cluster, and no node id.
   [[nodiscard]] channel_options hello() const {
     channel_options made;
     made.cluster = cluster_;
     return made;
   }
+  /// Registers the service under its purpose. serve() calls this.
   template <class Env>
   void serve_on(basic_server<Env>& port) const {
     if constexpr (std::derived_from<Service, rpc_service>) {
@@ -86,9 +81,19 @@ awaitable<void> serve_parts(Env& env, std::vector<served_part<Env>> parts, addre
 
 }  // namespace detail
 
-/// Serves `parts` at `where` until a member fails or is closed, or the caller is cancelled. Then each member, from the
-/// last to the first, hands leadership over, which takes at most two seconds, and is closed. The server closes last.
-/// Call it once, instead of the members' run().
+/// Serves `parts` at `endpoint` until a member fails or is closed, or the caller is cancelled. Then each member, from
+/// the last to the first, hands leadership over, which takes at most two seconds, and is closed. The server closes
+/// last. Call it once, instead of the members' run().
+///
+/// @code
+/// const auto member = co_await raft::member<kv>::open(env, options, machine);
+/// co_await serve(env, *member, address("0.0.0.0:7101"));      // until it is cancelled
+/// co_await serve(env, address("0.0.0.0:7101"), *member, *elected, served_as("orders", my_rpc));
+/// @endcode
+///
+/// A member is a raft::node, raft::member, raft::mesh_member, shipping::member, election::member, sequencer::member or
+/// state_member.
+///
 /// @param options  the server's limits and events. Its `channel` comes from the parts, but a larger max_frame_bytes
 ///   holds if a part is no member.
 /// @param parts  members, a sequencer::gateway, or served_as(). They must outlive the call, except for a temporary
@@ -97,23 +102,23 @@ awaitable<void> serve_parts(Env& env, std::vector<served_part<Env>> parts, addre
 ///   and purpose. After the last two, the members stay open and have not run: call serve() again, or close them.
 /// Cancellation: completes normally. A second one ends the hand-over, but not the closing.
 template <class Env, detail::port_user... Parts>
-requires(sizeof...(Parts) != 0) awaitable<void> serve(Env& env, address where, server_options options,
+requires(sizeof...(Parts) != 0) awaitable<void> serve(Env& env, address endpoint, server_options options,
                                                       Parts&&... parts) {
   std::vector<detail::served_part<Env>> all;
   (all.emplace_back(std::forward<Parts>(parts)), ...);
-  return detail::serve_parts(env, std::move(all), std::move(where), std::move(options));
+  return detail::serve_parts(env, std::move(all), std::move(endpoint), std::move(options));
 }
 
 /// The same, with the default options.
 template <class Env, detail::port_user... Parts>
-requires(sizeof...(Parts) != 0) awaitable<void> serve(Env& env, address where, Parts&&... parts) {
-  return lockstep::serve(env, std::move(where), server_options(), std::forward<Parts>(parts)...);
+requires(sizeof...(Parts) != 0) awaitable<void> serve(Env& env, address endpoint, Parts&&... parts) {
+  return lockstep::serve(env, std::move(endpoint), server_options(), std::forward<Parts>(parts)...);
 }
 
 /// The same, for one member.
 template <class Env, detail::servable Member>
-awaitable<void> serve(Env& env, Member& member, address where, server_options options = server_options()) {
-  return lockstep::serve(env, std::move(where), std::move(options), member);
+awaitable<void> serve(Env& env, Member& member, address endpoint, server_options options = server_options()) {
+  return lockstep::serve(env, std::move(endpoint), std::move(options), member);
 }
 
 // --- implementation

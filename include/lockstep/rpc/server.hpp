@@ -1,15 +1,4 @@
 // server: accepts connections, completes their handshakes, and runs a session for each until it is closed.
-//
-// @code
-//   lockstep::server server(env, address("0.0.0.0:7879"), options);
-//   server.on("kv", kv_service);                                                    // rpc
-//   server.on("catchup", [&](lockstep::channel& up) { return source.serve(up); });  // frames
-//   server.reserve("catchup", 16);  // of options.max_connections, which clients of "kv" can't take
-//   group.spawn(server.run());
-// @endcode
-//
-// Limits: clients may be served out of their order of arrival. A session that ignores both the end of its channel and
-// cancellation never ends.
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
@@ -41,14 +30,16 @@ enum class server_event_kind : std::uint8_t {
 
 /// An event on a server's connections, for logs and metrics.
 struct server_event {
-  server_event(server_event_kind what, const peer_info& identity, error_code why, std::string words)
-      : kind(what), peer(identity), error(why), text(std::move(words)) {}
+  /// Refers to `identity` without copying it.
+  server_event(server_event_kind event_kind, const peer_info& identity, error_code code, std::string words)
+      : kind(event_kind), peer(identity), error(code), text(std::move(words)) {}
   server_event_kind kind;
   const peer_info& peer;  ///< valid during the callback only; empty for accept_failed
   error_code error;
   std::string text;  ///< a human-readable description of the error
 };
 
+/// A server's identity, its limit on connections, and how long it drains them.
 struct server_options {
   // Not an aggregate: g++ 12 destroys aggregate temporaries twice in expressions with co_await.
   server_options() {}
@@ -71,6 +62,19 @@ struct server_options {
 inline constexpr const char* operator_settings = "operator";
 inline constexpr std::size_t operator_connections = 8;  ///< how many
 
+/// Accepts connections, completes their handshakes, and runs a session for each.
+///
+/// @code
+/// lockstep::server server(env, address("0.0.0.0:7879"), options);
+/// server.on("kv", kv_service);                                                    // rpc
+/// server.on("catchup", [&](lockstep::channel& up) { return source.serve(up); });  // frames
+/// server.reserve("catchup", 16);  // of options.max_connections, which clients of "kv" can't take
+/// group.spawn(server.run());
+/// @endcode
+///
+/// Limits: clients may be served out of their order of arrival. A session that ignores both the end of its channel and
+/// cancellation never ends.
+///
 /// Serves any number of services on one address. A client selects one by the purpose in its handshake.
 /// A session that throws ends its own connection only.
 /// Thread safety: none; everything on the environment's executor.
@@ -83,8 +87,8 @@ class basic_server {
 
   /// `env` must outlive the server.
   basic_server(Env& env, typename Env::acceptor acceptor, server_options options);
-  /// Listens at `where`. @throws system_error that names it.
-  basic_server(Env& env, const address& where, server_options options);
+  /// Listens at `endpoint`. @throws system_error that names it.
+  basic_server(Env& env, const address& endpoint, server_options options);
   basic_server(const basic_server&) = delete;
   basic_server& operator=(const basic_server&) = delete;
   ~basic_server();
@@ -208,8 +212,8 @@ extern template class basic_server<real::env>;
 // --- implementation
 
 template <class Env>
-basic_server<Env>::basic_server(Env& env, const address& where, server_options options)
-    : basic_server(env, listen(env, where), std::move(options)) {}
+basic_server<Env>::basic_server(Env& env, const address& endpoint, server_options options)
+    : basic_server(env, listen(env, endpoint), std::move(options)) {}
 
 template <class Env>
 basic_server<Env>::~basic_server() {

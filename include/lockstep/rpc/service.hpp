@@ -1,4 +1,4 @@
-// [building material] rpc_service: a program's handlers, by method number.
+// rpc_service: a program's handlers, by method number.
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"
@@ -62,11 +62,16 @@ class rpc_reply {
   /// discarded, and the handler runs again when there is room. Use it where wait_for_room() is out of reach.
   void allow_repeat() noexcept { allows_repeat_ = true; }
 
+  /// Whether the handler has called allow_repeat().
   [[nodiscard]] bool allows_repeat() const noexcept { return allows_repeat_; }
+  /// Whether the handler has called fail(), so that the body is not sent.
   [[nodiscard]] bool failed() const noexcept { return failed_; }
+  /// The code given to fail(), which the caller reads as rpc_status::remote_code().
   [[nodiscard]] std::uint32_t code() const noexcept { return code_; }
+  /// The text given to fail(), which the caller reads as rpc_status::text().
   [[nodiscard]] const std::string& text() const noexcept { return text_; }
 
+  /// Clears the body and any failure, so that the reply can be used again.
   void reset() noexcept;
 
  private:
@@ -96,7 +101,8 @@ class rpc_item_writer {
 template <class Item>
 class rpc_writer {
  public:
-  explicit rpc_writer(rpc_item_writer& to) : to_(to) {}
+  /// `output` must outlive this writer. The service makes one for each typed stream.
+  explicit rpc_writer(rpc_item_writer& output) : to_(output) {}
 
   /// Encodes `item` at once. One write at a time.
   awaitable<void> write(const Item& item) {
@@ -119,6 +125,7 @@ class rpc_service {
   using unary_handler = std::function<awaitable<void>(const rpc_request&, rpc_reply&)>;
   using stream_handler = std::function<awaitable<void>(const rpc_request&, rpc_item_writer&)>;
 
+  /// What is registered under one method number.
   struct entry {
     unary_handler unary;
     stream_handler stream;

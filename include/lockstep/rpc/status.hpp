@@ -1,4 +1,4 @@
-// [building material] rpc_status: the outcome of a call.
+// rpc_status: the outcome of a call.
 #pragma once
 
 #include "lockstep/base/errors.hpp"
@@ -32,12 +32,17 @@ inline constexpr std::string_view result_too_large_text = "result exceeds the si
 /// The message() of overloaded and frame_too_large names the limit, if that is an option.
 class rpc_status {
  public:
+  /// A success.
   rpc_status() {}
-  explicit rpc_status(error_code with, bool unknown = false) : code_(with), outcome_unknown_(unknown) {}
-  rpc_status(error_code with, std::uint32_t remote_code, std::string text)
-      : code_(with), remote_code_(remote_code), text_(std::move(text)) {}
+  /// A failure without details. `unknown` says that the call may have taken effect.
+  explicit rpc_status(error_code error, bool unknown = false) : code_(error), outcome_unknown_(unknown) {}
+  /// A failure with a text, whose outcome is known.
+  rpc_status(error_code error, std::uint32_t remote_code, std::string text)
+      : code_(error), remote_code_(remote_code), text_(std::move(text)) {}
 
+  /// Whether the handler succeeded and its answer arrived.
   [[nodiscard]] bool ok() const noexcept { return !code_; }
+  /// Why the call failed; no error if ok(). Ask outcome_unknown() before a retry.
   [[nodiscard]] const error_code& code() const noexcept { return code_; }
   /// False means that the call certainly has not taken effect, unless code() is remote_failure.
   [[nodiscard]] bool outcome_unknown() const noexcept { return outcome_unknown_; }
@@ -71,7 +76,9 @@ class rpc_status {
 /// Thrown by a handler: its caller gets errc::remote_failure with this code and text.
 class rpc_error : public std::runtime_error {
  public:
+  /// The program defines the meaning of `code`. Other exceptions arrive with the code 0.
   rpc_error(std::uint32_t code, const std::string& text) : std::runtime_error(text), code_(code) {}
+  /// The number that the caller reads as rpc_status::remote_code().
   [[nodiscard]] std::uint32_t code() const noexcept { return code_; }
 
  private:

@@ -1,5 +1,5 @@
-// [building material] Compiles the simulator, and the blocks for sim::env, once for a whole program. This is optional:
-// by default they are header-only. With CMake, link lockstep::compiled_sim instead. Otherwise:
+// Compiles the simulator, and the blocks for sim::env, once for a whole program. This is optional: by default they are
+// header-only. With CMake, link lockstep::compiled_sim instead. Otherwise:
 //
 //   -DLOCKSTEP_SEPARATE_SIMULATOR              for all files of the program
 //   #include <lockstep/sim/compiled.hpp>       in exactly one of them

@@ -1,4 +1,4 @@
-// [building material] sim::compute: spends simulated processor time.
+// sim::compute: spends simulated processor time.
 #pragma once
 
 #include "lockstep/sim/detail/run_scope.hpp"

@@ -1,31 +1,4 @@
-// [building material] disk: an in-memory file system that fails on demand and models the states that a crash may leave.
-//
-// A disk outlives the programs that use it. After crash_process() or lose_power(), the node's next incarnation finds
-// the surviving state. A test that wants to examine many possible states takes images instead:
-//
-//   sim::disk disk;
-//   disk.crash_at(17);                        // the 18th operation from here and all after it fail
-//   /* run the program on it until it gives up */
-//   for_each_crash_image(disk, 50, [&](sim::disk& image, const std::string& which) { /* recover, and look */ });
-//
-// The model guarantees only as much as POSIX does, so it is harsher than any one real file system:
-// - A file has *cached* bytes, which reads return, and *durable* bytes, which survive a power loss. A write stays
-//   pending, as whole pages of 4 KiB, until a datasync of that file that began after it has ended. A datasync of one
-//   file makes no other file and no directory entry durable.
-// - A power loss keeps any subset of the pending page writes, in any order. Each page may be in any state that it went
-//   through, and may be torn at sectors of 512 bytes. Size changes survive in order (as in a journal) but independently
-//   of the data, so a file may contain zeros or old bytes. When very many states are pending, the older ones are
-//   forgotten.
-// - Directory entries (created, renamed, removed) are pending until sync_directory of their directory; a prefix of
-//   the pending ones survives a power loss.
-// - A failed datasync marks its pages clean: the cache keeps the bytes, the disk keeps the old ones, and no later
-//   datasync writes them, unless a page is written to again. It is reported once.
-// - Space is counted in pages, written or allocated. A write beyond the capacity takes what fits and fails by ENOSPC.
-// - Bits rot (rot), sectors turn bad (fault::touching), and writes land elsewhere or nowhere (fault::misdirect).
-// Directories cost no space; times, owners, permissions and links do not exist. Relative paths start at the root.
-// A mapping shows even bytes that a fault makes unreadable. The environment decides how long I/O takes.
-//
-// The same calls give the same outcome with every compiler and on every run.
+// disk: an in-memory file system that fails on demand and models the states that a crash may leave.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -59,31 +32,66 @@ struct disk_access;
 /// The durable bytes of a file. Stays valid when the file is renamed or removed, or the disk is destroyed.
 class durable_file {
  public:
-  explicit durable_file(std::shared_ptr<const detail::inode> of) : file_(std::move(of)) {}
+  /// Use disk::durable_files().
+  explicit durable_file(std::shared_ptr<const detail::inode> inode) : file_(std::move(inode)) {}
   /// Changes whenever the durable bytes do. No two files have the same version.
   [[nodiscard]] std::uint64_t version() const noexcept { return file_->durable_version; }
   /// Copies durable bytes up to the durable end. @return how many.
-  std::size_t read(std::uint64_t offset, mutable_bytes into) const {
+  std::size_t read(std::uint64_t offset, mutable_bytes buffer) const {
     if (offset >= file_->durable_size) return 0;
-    into = into.first(static_cast<std::size_t>(std::min<std::uint64_t>(into.size(), file_->durable_size - offset)));
-    file_->read_durable(offset, into);
-    return into.size();
+    buffer =
+        buffer.first(static_cast<std::size_t>(std::min<std::uint64_t>(buffer.size(), file_->durable_size - offset)));
+    file_->read_durable(offset, buffer);
+    return buffer.size();
   }
 
  private:
   std::shared_ptr<const detail::inode> file_;
 };
 
-/// See the top of this file. Thread safety: none; different disks may be used by different threads.
+/// An in-memory file system that fails on demand, and models the states that a crash may leave.
+///
+/// A disk outlives the programs that use it. After crash_process() or lose_power(), the node's next incarnation finds
+/// the surviving state. A test that wants to examine many possible states takes images instead:
+///
+/// @code
+/// sim::disk disk;
+/// disk.crash_at(17);                        // the 18th operation from here and all after it fail
+/// /* run the program on it until it gives up */
+/// for_each_crash_image(disk, 50, [&](sim::disk& image, const std::string& which) { /* recover, and look */ });
+/// @endcode
+///
+/// The model guarantees only as much as POSIX does, so it is harsher than any one real file system:
+/// - A file has *cached* bytes, which reads return, and *durable* bytes, which survive a power loss. A write stays
+///   pending, as whole pages of 4 KiB, until a datasync of that file that began after it has ended. A datasync of one
+///   file makes no other file and no directory entry durable.
+/// - A power loss keeps any subset of the pending page writes, in any order. Each page may be in any state that it went
+///   through, and may be torn at sectors of 512 bytes. Size changes survive in order (as in a journal) but
+///   independently of the data, so a file may contain zeros or old bytes. When very many states are pending, the older
+///   ones are forgotten.
+/// - Directory entries (created, renamed, removed) are pending until sync_directory of their directory; a prefix of
+///   the pending ones survives a power loss.
+/// - A failed datasync marks its pages clean: the cache keeps the bytes, the disk keeps the old ones, and no later
+///   datasync writes them, unless a page is written to again. It is reported once.
+/// - Space is counted in pages, written or allocated. A write beyond the capacity takes what fits and fails by ENOSPC.
+/// - Bits rot (rot), sectors turn bad (fault::touching), and writes land elsewhere or nowhere (fault::misdirect).
+/// Directories cost no space; times, owners, permissions and links do not exist. Relative paths start at the root.
+/// A mapping shows even bytes that a fault makes unreadable. The environment decides how long I/O takes.
+///
+/// The same calls give the same outcome with every compiler and on every run.
+///
+/// Thread safety: none; different disks may be used by different threads.
 class disk {
  public:
   /// @param capacity  In bytes; unlimited by default. A file's size is limited to 256 MiB.
   explicit disk(std::uint64_t capacity = std::numeric_limits<std::uint64_t>::max());
 
   // --- faults
-  void inject(fault what);
+  /// Arms a fault for a later operation that matches it. Several may be armed at once.
+  void inject(fault failure);
   /// Makes the `nth` operation from now fail, whatever its kind.
   void fail_operation(std::uint64_t nth, int error_number = EIO);
+  /// Disarms all injected faults. The damage that they have done stays.
   void clear_faults();
   /// How many operations met an injected fault.
   [[nodiscard]] std::uint64_t faults_hit() const;
@@ -91,11 +99,14 @@ class disk {
   /// The nth operation from now on (0 is the next) and all after it fail with crashed_error() and change nothing,
   /// except that the pwrite which it hits leaves its first `short_write` bytes in the cache.
   void crash_at(std::uint64_t nth, std::uint64_t short_write = 0);
+  /// Makes every operation from now on fail with crashed_error().
   void crash();
+  /// Whether crash() was called, or the operation of crash_at() was reached.
   [[nodiscard]] bool crashed() const;
 
   /// Changes the capacity, also below what is used.
   void set_capacity(std::uint64_t bytes);
+  /// The bytes that count against the capacity, in whole pages.
   [[nodiscard]] std::uint64_t used() const;
   /// Empty if the capacity is unlimited.
   [[nodiscard]] std::optional<std::uint64_t> free_space() const;
@@ -105,10 +116,13 @@ class disk {
   void hold_syncs();
   /// Stops holding syncs. The held ones complete in order when the program's executor runs.
   void release_syncs();
+  /// The number of syncs that wait for release_syncs().
   [[nodiscard]] std::size_t held_syncs() const;
 
   // --- history
+  /// The number of operations so far. They are counted even without keep_history().
   [[nodiscard]] std::uint64_t operations() const;
+  /// The number of operations of one kind so far.
   [[nodiscard]] std::uint64_t operations(op_kind kind) const;
   /// Whether history() and story() show operations from now on. Off by default: it costs more than most operations.
   void keep_history(bool keep);
@@ -122,10 +136,12 @@ class disk {
 
   // --- content (these calls do not count as operations)
   /// The sorted paths of all files. With view::durable, only the names that are certain to survive a power loss.
-  [[nodiscard]] std::vector<std::string> files(view which = view::cached) const;
-  [[nodiscard]] bool exists(const std::string& path, view which = view::cached) const;
+  [[nodiscard]] std::vector<std::string> files(view contents = view::cached) const;
+  /// Whether `path` exists. With view::durable, whether that name is certain to survive a power loss.
+  [[nodiscard]] bool exists(const std::string& path, view contents = view::cached) const;
   /// The bytes of a file, if it exists. With view::durable, its durable bytes under its durable name.
-  [[nodiscard]] std::optional<std::vector<std::byte>> bytes(const std::string& path, view which = view::cached) const;
+  [[nodiscard]] std::optional<std::vector<std::byte>> bytes(const std::string& path,
+                                                            view contents = view::cached) const;
   /// Whether `expected` is durable at `offset` of the file. Use it to check that an ack follows a completed sync.
   [[nodiscard]] bool is_durable(const std::string& path, std::uint64_t offset, bytes_view expected) const;
   /// The files that have a durable name in a directory, sorted by name. Empty if the directory does not exist.
@@ -164,6 +180,7 @@ class disk {
   [[nodiscard]] disk process_crash() const;
   /// Returns the state that lose_power() would leave.
   [[nodiscard]] disk power_loss(const power_cut& cut) const;
+  /// Returns an image in which `seed` chooses the unsynced data, sizes and names that survive.
   [[nodiscard]] disk power_loss(std::uint64_t seed) const { return power_loss(power_cut::seeded(seed)); }
 
   using state = detail::disk_state;
@@ -187,7 +204,7 @@ struct disk_access {
 /// Calls `check(disk& image, const std::string& which)` for states that a crash could leave now: a process crash, the
 /// corner cases of a power loss, and random power losses. Checks at most `budget` images, and none twice.
 template <class Check>
-void for_each_crash_image(const disk& of, std::size_t budget, Check check) {
+void for_each_crash_image(const disk& original, std::size_t budget, Check check) {
   constexpr auto none = survives::nothing;
   constexpr auto all = survives::everything;
   struct corner {
@@ -205,14 +222,14 @@ void for_each_crash_image(const disk& of, std::size_t budget, Check check) {
   std::set<std::uint64_t> seen;
   std::size_t shown = 0;
   if (shown < budget) {
-    disk image = of.process_crash();
+    disk image = original.process_crash();
     ++shown;
     check(image, std::string("process crash"));
   }
   // @return whether it was a new one.
   const auto show = [&](const power_cut& cut, const std::string& which) {
     if (shown >= budget) return false;
-    disk image = of.power_loss(cut);
+    disk image = original.power_loss(cut);
     if (!seen.insert(image.fingerprint()).second) return false;
     ++shown;
     check(image, which);

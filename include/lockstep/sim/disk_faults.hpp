@@ -1,4 +1,4 @@
-// [building material] The operations, faults and power cuts of a simulated disk. See sim/disk.hpp.
+// The operations, faults and power cuts of a simulated disk. See sim/disk.hpp.
 #pragma once
 
 #include "lockstep/base/asio_flavor.hpp"
@@ -35,6 +35,7 @@ enum class op_kind {
 
 inline constexpr std::size_t op_kinds = static_cast<std::size_t>(op_kind::lock) + 1;
 
+/// The enumerator's name, as it appears in disk::story().
 inline const char* to_string(op_kind kind) {
   constexpr std::array<const char*, op_kinds> names = {
       "open", "create", "pread",  "pwrite",           "datasync", "truncate",       "allocate",
@@ -110,12 +111,14 @@ struct fault {
 /// How much of the unsynced state survives a power loss.
 enum class survives { nothing, everything, something };
 
+/// Selects which unsynced data, file sizes and directory entries survive a power loss. By default none do.
 struct power_cut {
   survives data = survives::nothing;
   survives size = survives::nothing;
   survives directory = survives::nothing;
   std::uint64_t seed = 0;  ///< decides every `something`
 
+  /// A cut in which `seed` chooses a part of each to survive.
   static power_cut seeded(std::uint64_t seed) {
     return {survives::something, survives::something, survives::something, seed};
   }

@@ -1,11 +1,4 @@
-// [building material] explore: runs a scenario with many seeds in parallel, and shrinks the first failure to a few
-// faults.
-//
-//   const sim::scenario mine{"mine", "what it shows", &my_scenario};
-//   const sim::exploration found = sim::explore(mine, options);
-//   if (found.failure) std::cout << sim::explain(*found.failure);
-//
-// A failure is replayed by its seed and the numbers of its faults: run_options{.seed, .only}.
+// explore: runs a scenario with many seeds in parallel, and shrinks the first failure to a few faults.
 #pragma once
 
 #include "lockstep/sim/simulation.hpp"
@@ -19,12 +12,14 @@
 
 namespace lockstep::sim {
 
+/// A named test that explore() runs once for each seed, on several threads at once. It fails by throwing.
 struct scenario {
   std::string name;
   std::string what;  ///< one sentence
   std::function<void(simulation&)> run;
 };
 
+/// The outcome of one seed, with the faults that were planned for it.
 struct run_result {
   std::uint64_t seed = 0;
   std::optional<std::string> failure;  ///< the failure's message
@@ -39,7 +34,7 @@ struct run_result {
 };
 
 /// Runs one seed. An exception that leaves the scenario is its failure.
-run_result run_seed(const scenario& of, const run_options& options);
+run_result run_seed(const scenario& subject, const run_options& options);
 
 /// Removes the words that contain a digit. Two failures with the same result count as the same failure.
 std::string failure_class(std::string_view failure);
@@ -52,6 +47,7 @@ struct shrink_limits {
   std::chrono::nanoseconds time = std::chrono::seconds(40);  ///< of the real clock
 };
 
+/// Selects the seeds and faults that explore() tries, and what it does after a failure.
 struct explore_options {
   explore_options() {}
 
@@ -69,6 +65,7 @@ struct explore_options {
   std::function<void(std::uint64_t done, double seeds_a_minute)> progress;
 };
 
+/// A failing run, and the same failure with as few faults as shrink() could find.
 struct shrunk_failure {
   run_result full;                  ///< the failing seed
   std::vector<std::uint32_t> only;  ///< the numbers of the needed faults, ascending
@@ -76,6 +73,7 @@ struct shrunk_failure {
   std::size_t runs = 0;             ///< the number of runs that shrinking took
 };
 
+/// The result of explore(): totals over all seeds, and the lowest seed that failed.
 struct exploration {
   std::uint64_t seeds = 0;
   std::uint64_t failures = 0;
@@ -94,17 +92,26 @@ struct exploration {
 /// Finds a small subset of the faults of `failed` that causes the same failure. It drops the faults after the failure,
 /// tries the last few alone, drops whole families, and then uses delta debugging (Zeller and Hildebrandt, "Simplifying
 /// and Isolating Failure-Inducing Input", TSE 2002).
-shrunk_failure shrink(const scenario& of, const run_options& options, const run_result& failed,
+shrunk_failure shrink(const scenario& subject, const run_options& options, const run_result& failed,
                       const shrink_limits& limits = {});
 
 /// Runs the seeds and reports the lowest one that fails. Only the timings depend on the number of jobs.
-exploration explore(const scenario& of, const explore_options& options);
+///
+/// @code
+/// const sim::scenario mine{"mine", "what it shows", &my_scenario};
+/// const sim::exploration found = sim::explore(mine, options);
+/// if (found.failure) std::cout << sim::explain(*found.failure);
+/// @endcode
+///
+/// A failure is replayed by its seed and the numbers of its faults: run_options{.seed, .only}.
+exploration explore(const scenario& subject, const explore_options& options);
 
 /// The families of the faults that the failure needs.
 fault_set families_of(const shrunk_failure& failure);
 
 /// Returns a human-readable report: the failure, the story, the end of the timeline, and the needed faults.
 std::string explain(const shrunk_failure& failure, std::size_t most_lines = 60);
+/// Like the other explain(). `shown` selects the entries of the timeline.
 std::string explain(const shrunk_failure& failure, const text_trace_options& shown);
 
 }  // namespace lockstep::sim

@@ -1,4 +1,4 @@
-// [building material] faults: the families of faults in a simulated world, and the fault plan of a seed.
+// faults: the families of faults in a simulated world, and the fault plan of a seed.
 //
 // A plan is drawn before the run, each family from a stream of its own: switching a family off, or leaving single
 // events out, does not move the others. So a failing plan can be shrunk to the few events that matter.
@@ -42,10 +42,12 @@ constexpr bool damages(fault_family family) noexcept {
   return family == fault_family::bit_rot || family == fault_family::misdirected;
 }
 
+/// The enumerator's name, which parse_fault_family() accepts.
 constexpr std::string_view to_string(fault_family family) {
   return fault_family_names[static_cast<std::size_t>(family)];
 }
 
+/// Returns nothing unless `name` is one of fault_family_names.
 inline std::optional<fault_family> parse_fault_family(std::string_view name) {
   for (std::size_t i = 0; i < fault_families; ++i) {
     if (fault_family_names[i] == name) return static_cast<fault_family>(i);
@@ -57,9 +59,13 @@ inline std::optional<fault_family> parse_fault_family(std::string_view name) {
 class fault_set {
  public:
   constexpr fault_set() = default;
+  /// Every family, including corruption, which a plan leaves out by default.
   static constexpr fault_set all() noexcept { return fault_set((1u << fault_families) - 1); }
+  /// Returns a copy that includes this family.
   [[nodiscard]] constexpr fault_set with(fault_family f) const noexcept { return fault_set(bits_ | bit(f)); }
+  /// Returns a copy that lacks this family.
   [[nodiscard]] constexpr fault_set without(fault_family f) const noexcept { return fault_set(bits_ & ~bit(f)); }
+  /// Whether the set includes this family.
   [[nodiscard]] constexpr bool has(fault_family f) const noexcept { return (bits_ & bit(f)) != 0; }
 
  private:
@@ -73,11 +79,12 @@ struct fault_event {
   std::uint32_t number = 0;  ///< stays the same when other faults are left out
   fault_family family{};
   duration at{0};            ///< since the world started
-  duration lasts{0};         ///< until it is healed, or the node restarts
+  duration lasts{0};         ///< until the fault ends, or the node restarts
   std::uint32_t target = 0;  ///< the node's number
   std::uint64_t detail = 0;  ///< random bits that choose the fault's parameters
 };
 
+/// Selects when faults happen, how often, and from which families.
 struct fault_plan_options {
   fault_plan_options() {}
 
@@ -92,7 +99,7 @@ struct fault_plan_options {
 };
 
 /// Draws the enabled families, their rates, and the time and target of each fault. The plan is sorted by time.
-std::vector<fault_event> draw_fault_plan(const world& in, std::size_t nodes, const fault_plan_options& options);
+std::vector<fault_event> draw_fault_plan(const world& owner, std::size_t nodes, const fault_plan_options& options);
 
 }  // namespace lockstep::sim
 

@@ -1,5 +1,5 @@
-// [building material] guard: aborts the program if a simulated run uses real time, real randomness or a thread, because
-// such a run cannot be replayed. The message names the replacement.
+// guard: aborts the program if a simulated run uses real time, real randomness or a thread, because such a run cannot
+// be replayed. The message names the replacement.
 //
 //   #include "lockstep/sim/guard.hpp"        // in exactly one .cpp of a program: it defines functions of the C library
 //
@@ -52,6 +52,7 @@ inline constexpr const char* instead_of_threads = "a coroutine, and the environm
 
 }  // namespace lockstep::sim::detail
 
+/// @cond
 extern "C" {
 
 // A sanitizer must see every thread. clang links its interceptor into the program, where RTLD_NEXT would skip it.
@@ -137,3 +138,4 @@ std::random_device::result_type lockstep_guarded_random_device(std::random_devic
 #endif
 
 }  // extern "C"
+/// @endcond

@@ -1,9 +1,4 @@
-// lifetime: takes your service through a group's whole life, under any engine.
-//
-// @code
-//   awaitable<void> visit(sim::env& env, bank::client<sim::env>& client);   // some calls, and checks of their answers
-//   void scenario(sim::simulation& run) { sim::lifetime<bank>(run, visit); }
-// @endcode
+// lifetime: takes your service through faults, a failover, a new member and a restore, under any engine.
 #pragma once
 
 #include "lockstep/raft/recover.hpp"
@@ -22,6 +17,7 @@ class service_life {
   service_life(simulation& run, visit each_visit);
   service_life(const service_life&) = delete;
 
+  /// The members, through which a scenario sets their options and reaches their machines.
   [[nodiscard]] const service_group& group() const noexcept { return group_; }
   /// `perform` begins with a healthy group, and may leave nodes down.
   void add_step(std::string name, std::function<void()> perform) {
@@ -35,9 +31,10 @@ class service_life {
 
   /// The leader when the step began.
   [[nodiscard]] node_id leader() const noexcept { return leader_; }
+  /// Lets the seed choose a member other than leader().
   [[nodiscard]] node_id draw_follower();
   /// Moves the lead, as `lockstep-ctl transfer` does.
-  void transfer(node_id to, bool forces = false);
+  void transfer(node_id successor, bool forces = false);
 
  private:
   using job = std::function<awaitable<bool>(env&)>;
@@ -83,6 +80,11 @@ class service_life {
 /// Two clients call `each_visit` again and again. It checks its answers with simulation::require(), and returns within
 /// a minute. A crash or a system_error may end it anywhere. No step loses an acknowledged request, as long as the
 /// sequencer has quorum_acks.
+///
+/// @code
+/// awaitable<void> visit(sim::env& env, bank::client<sim::env>& client);   // some calls, and checks of their answers
+/// void scenario(sim::simulation& run) { sim::lifetime<bank>(run, visit); }
+/// @endcode
 template <class Service>
 void lifetime(simulation& run, typename service_life<Service>::visit each_visit) {
   const auto life = std::make_shared<service_life<Service>>(run, std::move(each_visit));

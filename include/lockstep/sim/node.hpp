@@ -1,4 +1,4 @@
-// [building material] node: a simulated machine and the successive incarnations of its program.
+// node: a simulated machine and the successive incarnations of its program.
 #pragma once
 
 #include "lockstep/sim/disk.hpp"
@@ -36,12 +36,14 @@ class node : public machine {
   /// The program, called for each incarnation. Its captures belong to the scenario and survive crashes.
   using program = std::function<awaitable<void>(env&)>;
 
-  node(world& in, std::string its_name);
+  /// Use world::add_node() or simulation::add().
+  node(world& owner, std::string its_name);
   node(const node&) = delete;
   ~node();
 
   /// Starts a new incarnation, and powers the machine on if needed. Without an argument, runs the previous program.
   void start(program runs);
+  /// Starts a new incarnation of the previous program, with the disk as that left it.
   void start();
 
   /// Kills the process. None of its events run again, its connections close, and the page cache survives.
@@ -50,14 +52,18 @@ class node : public machine {
   void lose_power(const power_cut& cut);
   /// Freezes the machine until resume(), like a suspended virtual machine. Its clocks keep running.
   void pause();
+  /// Ends a pause(). The events that became due meanwhile then run.
   void resume();
 
+  /// Whether an incarnation has started and has neither ended nor crashed. A paused one counts.
   [[nodiscard]] bool running() const noexcept { return process_ && !ended_; }
+  /// Whether pause() is in effect.
   [[nodiscard]] bool paused() const noexcept { return stopped; }
   /// How often it was started.
   [[nodiscard]] std::uint64_t lives() const noexcept { return incarnations_; }
   /// The exception that ended the last incarnation. Null if the program returned or has not ended.
   [[nodiscard]] const std::exception_ptr& failure() const noexcept { return failure_; }
+  /// The message of failure(); empty if there is none.
   [[nodiscard]] std::string failure_text() const;
   /// Called when the program returns or throws.
   std::function<void(node&)> on_end;
@@ -68,6 +74,7 @@ class node : public machine {
   /// The limit on open files plus connections. A change applies from the next start.
   std::size_t descriptor_limit = SIZE_MAX;
 
+  /// The world that owns this node.
   [[nodiscard]] world& in() const noexcept { return in_; }
 
   // --- for the simulated environment
@@ -76,10 +83,13 @@ class node : public machine {
     duration begin;
     duration end;
   };
+  /// Queues a sync after the earlier ones, and draws its duration from `disk_time`.
   sync_times next_sync();
+  /// Counts bytes that the next sync pays for; see disk_timing::bytes_per_second.
   void note_written(std::span<const bytes_view> pieces) noexcept {
     for (const bytes_view each : pieces) unsynced_bytes_ += each.size();
   }
+  /// Returns a process id that this node has not used before.
   long next_pid() noexcept { return ++last_pid_; }
 
  private:

@@ -1,4 +1,4 @@
-// [building material] random_stream: the simulator's own randomness, the same with every compiler and standard library.
+// random_stream: the simulator's own randomness, the same with every compiler and standard library.
 //
 // The scheduler, the network and each fault family draw from separate streams, so switching one off does not change the
 // numbers that the others get.
@@ -14,8 +14,10 @@ namespace lockstep::sim {
 /// Draws by splitmix64.
 class random_stream {
  public:
+  /// Equal seeds give equal numbers. Any seed is valid, including 0.
   explicit random_stream(std::uint64_t seed) noexcept : state_(seed) {}
 
+  /// Returns the next 64 uniform bits.
   std::uint64_t operator()() noexcept { return splitmix64(state_); }
 
   /// Uniform in [0, bound); 0 for a bound of 0. By multiplication (Lemire 2019); its bias is below bound / 2^64.

@@ -1,19 +1,4 @@
-// [building material] add_service: runs the members of a service, under any engine, in a simulation. sim/lifetime.hpp
-// goes further.
-//
-// @code
-//   void scenario(sim::simulation& run) {
-//     const sim::service_group group = sim::add_service<bank_v1>(run, 3);
-//     run.add("ann", [group](sim::env& on) { return deposit_forever(on, group.cluster()); });
-//     group.upgrade<bank_v2>(20s);         // restarts one member after the other, while the faults last
-//     run.chaos();
-//     run.calm();
-//     group.require_equal_states();
-//   }
-// @endcode
-//
-// The members take a snapshot every few kilobytes, so restarts and lagging members exercise restore(). They compare
-// their results and states every second, and any difference fails the run. So does a member that refuses its data.
+// add_service: runs the members of a service, under any engine, in a simulation. sim/lifetime.hpp goes further.
 #pragma once
 
 #include "lockstep/raft/service.hpp"
@@ -64,6 +49,7 @@ class service_group {
   [[nodiscard]] typename Service::engine_options& options() const {
     return options_in<Service>(*shared_);
   }
+  /// The options of the service layer, which apply from each member's next start.
   [[nodiscard]] raft::member_options& member_options() const noexcept { return shared_->with; }
 
   /// Kills a member, and starts it with this version. A member that a fault keeps down gets it at its next start.
@@ -73,13 +59,13 @@ class service_group {
   }
 
   /// Schedules a rolling upgrade, or the way back: run_version() for each member in turn, spread over this much time.
-  /// @param after  delays the whole of it.
+  /// @param delay  delays the whole of it.
   template <class Service>
-  void upgrade(duration within, duration after = duration(0)) const {
+  void upgrade(duration period, duration delay = duration(0)) const {
     world& in = shared_->run.in();
     const auto count = static_cast<duration::rep>(shared_->members.size());
     for (duration::rep id = 1; id <= count; ++id) {
-      in.at(in.elapsed() + after + within * id / count,
+      in.at(in.elapsed() + delay + period * id / count,
             [*this, id] { run_version<Service>(static_cast<node_id>(id)); });
     }
   }
@@ -222,6 +208,20 @@ class service_group {
 };
 
 /// Adds `count` machines, named by `name` and their ids, and starts a member with a default state on each.
+///
+/// @code
+/// void scenario(sim::simulation& run) {
+///   const sim::service_group group = sim::add_service<bank_v1>(run, 3);
+///   run.add("ann", [group](sim::env& on) { return deposit_forever(on, group.cluster()); });
+///   group.upgrade<bank_v2>(20s);         // restarts one member after the other, while the faults last
+///   run.chaos();
+///   run.calm();
+///   group.require_equal_states();
+/// }
+/// @endcode
+///
+/// The members take a snapshot every few kilobytes, so restarts and lagging members exercise restore(). They compare
+/// their results and states every second, and any difference fails the run. So does a member that refuses its data.
 template <class Service>
 service_group add_service(simulation& run, std::size_t count = 3, const std::string& name = "member") {
   const service_group group(run, count, name);

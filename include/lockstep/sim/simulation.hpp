@@ -1,14 +1,4 @@
-// [building material] simulation: one run of a scenario with one seed: its world, its faults and its requirements.
-//
-//   void my_scenario(sim::simulation& run) {
-//     sim::node& server = run.add("server", [](sim::env& on) { return my_server(on); });
-//     sim::node& client = run.add("client", [](sim::env& on) { return my_client(on); });
-//     run.chaos();                                        // faults for half a minute, by this seed
-//     run.calm();                                         // ends all faults
-//     run.require(run.in().run_until([&] { return done(); }, 30s), "the client got no answer after the faults");
-//   }
-//
-// explore.hpp runs a scenario for many seeds. docs/simulation.md has a whole program, tests/scenarios larger ones.
+// simulation: one run of a scenario with one seed: its world, its faults and its requirements.
 #pragma once
 
 #include "lockstep/sim/faults.hpp"
@@ -34,21 +24,38 @@ struct run_options {
   bool keep_timeline = false;
 };
 
-/// See the top of this file.
+/// One run of a scenario with one seed: its world, its faults and its requirements.
+///
+/// @code
+/// void my_scenario(sim::simulation& run) {
+///   sim::node& server = run.add("server", [](sim::env& on) { return my_server(on); });
+///   sim::node& client = run.add("client", [](sim::env& on) { return my_client(on); });
+///   run.chaos();                                        // faults for half a minute, by this seed
+///   run.calm();                                         // ends all faults
+///   run.require(run.in().run_until([&] { return done(); }, 30s), "the client got no answer after the faults");
+/// }
+/// @endcode
+///
+/// explore.hpp runs a scenario for many seeds. docs/simulation.md has a whole program, tests/scenarios larger ones.
 class simulation {
  public:
+  /// Starts with no nodes and no faults. explore() and run_seed() make one for each seed.
   explicit simulation(const run_options& options);
   simulation(const simulation&) = delete;
 
+  /// The world, through which a scenario advances time and reaches the network.
   [[nodiscard]] world& in() noexcept { return world_; }
+  /// The number that replays this run.
   [[nodiscard]] std::uint64_t seed() const noexcept { return options_.seed; }
+  /// Returns this seed's stream for `domain`, at its start. Keep it: a second call gives the same numbers again.
   [[nodiscard]] random_stream random(std::string_view domain) const { return world_.random(domain); }
   /// The faults that were planned, including those that run_options::only leaves out.
   [[nodiscard]] const std::vector<fault_event>& plan() const noexcept { return plan_; }
 
   /// Adds a node and starts its program. Whenever the program ends, it restarts after a delay.
   node& add(std::string name, node::program runs);
-  void run(node& on, node::program runs);
+  /// Like add(), for a node that exists already.
+  void run(node& host, node::program runs);
 
   /// Keeps an object alive until the nodes are destroyed.
   void keep(std::shared_ptr<void> used);
@@ -71,19 +78,21 @@ class simulation {
   /// other faults, also after calm(). It damages no disk. Do not use chaos() in the same run.
   void disturb(const std::vector<node*>& targets, fault_plan_options options = {});
 
-  /// Ends every fault: paths heal, disks regain their space and speed, and stopped nodes start.
+  /// Ends every fault: partitions end, disks regain their space and speed, and stopped nodes start.
   void calm();
 
-  /// Heals only `survivors`. The seed leaves each other node crashed, powered off, paused or isolated until calm(). Use
-  /// it to check that a quorum makes progress on its own.
+  /// Ends the faults of `survivors` only. The seed leaves each other node crashed, powered off, paused or isolated
+  /// until calm(). Use it to check that a quorum makes progress on its own.
   void calm(const std::vector<node*>& survivors);
 
   /// Adds a line to the timeline and to the run's story, which explain() prints whole.
   void tell(std::string text);
+  /// The lines given to tell(), in order.
   [[nodiscard]] const std::vector<timeline_entry>& story() const noexcept { return story_; }
 
   /// Notes that this run has tried `feature`; see exploration::met.
   void cover(std::string feature) { covered_.insert(std::move(feature)); }
+  /// The features given to cover() so far.
   [[nodiscard]] const std::set<std::string>& covered() const noexcept { return covered_; }
 
   /// @throws requirement_failed with `text` unless `holds`.

@@ -1,4 +1,4 @@
-// [building material] trace: writes the timeline of a simulated run as text, as JSON lines or as an SVG diagram.
+// trace: writes the timeline of a simulated run as text, as JSON lines or as an SVG diagram.
 //
 //   std::ofstream file("run.svg");
 //   sim::write_svg_trace(file, result.timeline, result.nodes);
@@ -17,6 +17,7 @@
 
 namespace lockstep::sim {
 
+/// Selects the entries that write_text_trace() prints.
 struct text_trace_options {
   text_trace_options() {}
 
@@ -25,13 +26,14 @@ struct text_trace_options {
 };
 
 /// Writes one line per entry, sorted by time. The columns are virtual time, node and event.
-void write_text_trace(std::ostream& to, std::span<const timeline_entry> timeline, const text_trace_options& = {});
+void write_text_trace(std::ostream& output, std::span<const timeline_entry> timeline, const text_trace_options& = {});
 
 /// Writes one object per line:
 /// `{"at_ns":1500,"node":"a","kind":"message","text":"44 bytes","to":"b","until_ns":2700}`.
-/// Only a message has `to` and `until_ns`, its delivery time. Invalid UTF-8 becomes U+FFFD.
-void write_json_trace(std::ostream& to, std::span<const timeline_entry> timeline);
+/// Only a message has `output` and `until_ns`, its delivery time. Invalid UTF-8 becomes U+FFFD.
+void write_json_trace(std::ostream& output, std::span<const timeline_entry> timeline);
 
+/// Selects the title and the entries that write_svg_trace() draws.
 struct svg_trace_options {
   svg_trace_options() {}
 
@@ -43,7 +45,7 @@ struct svg_trace_options {
 
 /// Writes a sequence diagram with one column per node. Time runs downwards, and idle periods are shortened. A message
 /// is an arrow from its sending to its delivery.
-void write_svg_trace(std::ostream& to, std::span<const timeline_entry> timeline, std::span<const std::string> nodes,
+void write_svg_trace(std::ostream& output, std::span<const timeline_entry> timeline, std::span<const std::string> nodes,
                      const svg_trace_options& options = {});
 
 }  // namespace lockstep::sim

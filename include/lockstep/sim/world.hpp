@@ -1,12 +1,4 @@
-// [building material] world: the event queue, the virtual clock and the trace of a simulation.
-//
-//   sim::world world(seed);
-//   sim::node& a = world.add_node("a");             // node.hpp
-//   a.start([](sim::env& env) { return program(env); });
-//   world.run_until([&] { return done; }, std::chrono::seconds(60));
-//
-// A seed gives the same run on every machine and with every compiler; trace_hash() verifies that. When an instant has
-// no events left, time jumps to the next event. A world runs on one thread. Different worlds may run in parallel.
+// world: the event queue, the virtual clock and the trace of a simulation.
 #pragma once
 
 #include "lockstep/env/env.hpp"
@@ -56,14 +48,26 @@ struct timeline_entry {
   duration until{0};  ///< a message's delivery time
 };
 
-/// See the top of this file.
+/// The event queue, the virtual clock and the trace of a simulation.
+///
+/// @code
+/// sim::world world(seed);
+/// sim::node& a = world.add_node("a");             // node.hpp
+/// a.start([](sim::env& env) { return program(env); });
+/// world.run_until([&] { return done; }, std::chrono::seconds(60));
+/// @endcode
+///
+/// A seed gives the same run on every machine and with every compiler; trace_hash() verifies that. When an instant has
+/// no events left, time jumps to the next event. A world runs on one thread. Different worlds may run in parallel.
 class world {
  public:
+  /// Starts at time 0, with a network and no nodes.
   explicit world(std::uint64_t seed, schedule_options schedule = {});
   world(const world&) = delete;
   world& operator=(const world&) = delete;
   ~world();
 
+  /// The number from which every random choice of this world derives.
   [[nodiscard]] std::uint64_t seed() const noexcept { return seed_; }
   /// Returns this seed's random stream for `domain`, positioned at its start.
   [[nodiscard]] random_stream random(std::string_view domain) const noexcept {
@@ -72,13 +76,16 @@ class world {
 
   /// Adds a machine with a disk and an address. It lives as long as the world.
   node& add_node(std::string name);
+  /// All machines, running or not, in the order in which they were added.
   [[nodiscard]] const std::vector<std::unique_ptr<node>>& nodes() const noexcept { return nodes_; }
+  /// The network, through which a scenario sets latencies and partitions.
   [[nodiscard]] network& net() noexcept;
 
   // --- time
 
   /// Virtual time since the world started.
   [[nodiscard]] duration elapsed() const noexcept { return duration(now_); }
+  /// The number of events that have run so far.
   [[nodiscard]] std::uint64_t events() const noexcept { return events_; }
 
   /// Runs the next event. Returns false if there is none.
@@ -87,8 +94,8 @@ class world {
     return run_next();
   }
 
-  /// Advances virtual time by `by` and runs all events that become due.
-  void run_for(duration by);
+  /// Advances virtual time by `time` and runs all events that become due.
+  void run_for(duration time);
 
   /// Runs until `condition()` holds, checking after each event. Returns false if it does not hold within `limit`.
   template <class Condition>
@@ -107,14 +114,15 @@ class world {
 
   // --- events and trace
 
-  /// Schedules `what` at `when`, or now if that time has passed. The event belongs to no node.
+  /// Schedules `action` at `time`, or now if that time has passed. The event belongs to no node.
   template <class Function>
-  void at(duration when, Function what) {
-    schedule(when.count(), nullptr, detail::event_kind::world, std::move(what));
+  void at(duration time, Function action) {
+    schedule(time.count(), nullptr, detail::event_kind::world, std::move(action));
   }
 
   /// A rolling hash of every event and every value passed to traced().
   [[nodiscard]] std::uint64_t trace_hash() const noexcept { return hash_; }
+  /// Mixes `value` into trace_hash(), so that a second run of the seed must produce it too.
   void traced(std::uint64_t value) noexcept {
     hash_ = (hash_ ^ value) * 0x9e3779b97f4a7c15u;
     hash_ ^= hash_ >> 29;
@@ -122,25 +130,28 @@ class world {
 
   /// Whether a timeline is kept; off by default, since its texts cost time.
   bool keep_timeline = false;
+  /// Adds an entry to the timeline if `keep_timeline` is set. A time of 0 stands for now.
   void note(timeline_entry entry);
+  /// The entries noted while `keep_timeline` was set; sim/trace.hpp prints them.
   [[nodiscard]] const std::vector<timeline_entry>& timeline() const noexcept { return timeline_; }
 
   // --- for the simulated environment
 
   /// @return the event, which the caller may cancel() until it has happened.
   template <class Function>
-  detail::event* schedule(std::int64_t when, detail::event_owner* owner, detail::event_kind kind, Function&& what) {
+  detail::event* schedule(std::int64_t time, detail::event_owner* owner, detail::event_kind kind, Function&& action) {
     using kept = detail::event_of<std::decay_t<Function>>;
-    detail::event* const made = kept::make(pool_, std::forward<Function>(what));
+    detail::event* const made = kept::make(pool_, std::forward<Function>(action));
     made->owner = owner;
     made->kind = kind;
-    queue_.push({{when < now_ ? now_ : when, tie(), ++sequence_}, made});
+    queue_.push({{time < now_ ? now_ : time, tie(), ++sequence_}, made});
     return made;
   }
   /// Cancels an event. Its function is destroyed when it reaches the front of the queue.
   static void cancel(detail::event*& scheduled) noexcept {
     if (detail::event* const gone = std::exchange(scheduled, nullptr)) gone->kind = detail::event_kind::cancelled;
   }
+  /// Draws whether a dispatch() runs its function at once; see schedule_options::inline_dispatch.
   [[nodiscard]] bool dispatch_inline() noexcept { return coins_.chance(schedule_.inline_dispatch); }
   /// The owner of the running event; null outside of events.
   [[nodiscard]] detail::event_owner* current() const noexcept { return current_; }
@@ -150,6 +161,7 @@ class world {
   void drop_events_of(detail::event_owner& owner);
   /// Runs the held events of `owner`, one after another.
   void release_held(detail::event_owner& owner);
+  /// Returns a number that no other owner of events has in this world.
   [[nodiscard]] std::uint32_t next_owner_id() noexcept { return ++owner_ids_; }
 
  private:

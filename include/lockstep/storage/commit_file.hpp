@@ -1,9 +1,5 @@
-// [building material] commit_file: remembers across restarts the last record that a node applied, and so knew to be
-// committed, with its log time.
-//
-//   basic_commit_file<Env> file(env, "/var/lib/me/committed");
-//   ... file.last() ...                      // noted by the previous process
-//   file.note(applied, log_time);            // before a client sees the result
+// commit_file: remembers across restarts the last record that a node applied, and so knew to be committed, with its log
+// time.
 //
 //    0        8       16      24      32         40
 //   +--------+-------+-------+-------+----------+-------+
@@ -42,40 +38,50 @@ inline constexpr std::uint64_t magic = 0x32544d43'4b434f4c;    // "LOCKCMT2"
 inline constexpr std::size_t bytes_1 = 40;
 inline constexpr std::size_t bytes = 48;
 
+/// The content of the file: the last applied record and its log time.
 struct noted {
   position at;
   std::uint64_t log_time = 0;  ///< 0: not known
 };
 
-inline std::array<std::byte, bytes> encode(const noted& what) noexcept {
+/// Returns the whole file in the newest version, with its checksum.
+inline std::array<std::byte, bytes> encode(const noted& content) noexcept {
   std::array<std::byte, bytes> to;
   store_le(to.data(), magic);
-  store_le(to.data() + 8, what.at.index);
-  store_le(to.data() + 16, what.at.epoch);
-  store_le(to.data() + 24, what.at.chain);
-  store_le(to.data() + 32, what.log_time);
+  store_le(to.data() + 8, content.at.index);
+  store_le(to.data() + 16, content.at.epoch);
+  store_le(to.data() + 24, content.at.chain);
+  store_le(to.data() + 32, content.log_time);
   store_le(to.data() + 40, xxh3_64({to.data(), 40}));
   return to;
 }
 
 /// @return position 0 if the bytes are invalid: no record is then known to be committed.
-inline noted decode(bytes_view from) noexcept {
+inline noted decode(bytes_view input) noexcept {
   noted what;
-  if (from.size() < bytes_1) return what;
-  const bool is_first = load_le<std::uint64_t>(from.data()) == magic_1;
+  if (input.size() < bytes_1) return what;
+  const bool is_first = load_le<std::uint64_t>(input.data()) == magic_1;
   const std::size_t size = is_first ? bytes_1 : bytes;
-  const bool is_sound = from.size() >= size && (is_first || load_le<std::uint64_t>(from.data()) == magic) &&
-                        load_le<std::uint64_t>(from.data() + size - 8) == xxh3_64(from.first(size - 8));
+  const bool is_sound = input.size() >= size && (is_first || load_le<std::uint64_t>(input.data()) == magic) &&
+                        load_le<std::uint64_t>(input.data() + size - 8) == xxh3_64(input.first(size - 8));
   if (!is_sound) return what;
-  what.at.index = load_le<index_t>(from.data() + 8);
-  what.at.epoch = load_le<epoch_t>(from.data() + 16);
-  what.at.chain = load_le<std::uint64_t>(from.data() + 24);
-  if (!is_first) what.log_time = load_le<std::uint64_t>(from.data() + 32);
+  what.at.index = load_le<index_t>(input.data() + 8);
+  what.at.epoch = load_le<epoch_t>(input.data() + 16);
+  what.at.chain = load_le<std::uint64_t>(input.data() + 24);
+  if (!is_first) what.log_time = load_le<std::uint64_t>(input.data() + 32);
   return what;
 }
 
 }  // namespace commit_format
 
+/// Remembers across restarts the last record that a node applied, and so knew to be committed.
+///
+/// @code
+/// basic_commit_file<Env> file(env, "/var/lib/me/committed");
+/// ... file.last() ...                      // noted by the previous process
+/// file.note(applied, log_time);            // before a client sees the result
+/// @endcode
+///
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
 class basic_commit_file {
@@ -92,13 +98,15 @@ class basic_commit_file {
     if (got != found.size()) note(last_.at, last_.log_time);  // allocate the space now, at startup
   }
 
+  /// The position last noted, by this process or an earlier one. A power loss may leave an older one, or index 0.
   [[nodiscard]] const position& last() const noexcept { return last_.at; }
+  /// The log time that was noted with last(); 0 if it is not known.
   [[nodiscard]] std::uint64_t log_time() const noexcept { return last_.log_time; }
 
-  /// Records `at`. On a full disk the file keeps its earlier position, or none.
+  /// Records `applied`. On a full disk the file keeps its earlier position, or none.
   /// @throws system_error: the file system's error.
-  void note(const position& at, std::uint64_t log_time) {
-    const commit_format::noted next{at, log_time};
+  void note(const position& applied, std::uint64_t log_time) {
+    const commit_format::noted next{applied, log_time};
     const auto encoded = commit_format::encode(next);
     const bytes_view whole(encoded);
     error_code ec;
@@ -108,7 +116,7 @@ class basic_commit_file {
   }
 
   /// Makes the noted position durable. @return the file system's error.
-  awaitable<error_code> sync(sync_on where = sync_on::disk_thread) { return file_.datasync(where); }
+  awaitable<error_code> sync(sync_on thread = sync_on::disk_thread) { return file_.datasync(thread); }
 
  private:
   std::string path_;

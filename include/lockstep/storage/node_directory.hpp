@@ -1,4 +1,4 @@
-// [building material] A node's data directory: the identity of its owner, and the lock that keeps a second process out.
+// A node's data directory: the identity of its owner, and the lock that keeps a second process out.
 #pragma once
 
 #include "lockstep/base/errors.hpp"

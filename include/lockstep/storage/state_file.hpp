@@ -1,14 +1,5 @@
-// [building material] state_file: the few words that a node must make durable before it sends anything, such as a term
-// and a vote. The file also records which node owns the directory.
-//
-//   auto file = co_await basic_state_file<real::env, ballot>::open(env, "/var/lib/me", identity);
-//   ... file->state() ...                              // the last acknowledged state, or a later one
-//   co_await file->write(*effects.persist);            // then send
-//
-// storage/state_format.hpp has the format, and state_layout, which each kind of state specialises.
-//
-// Limits. It does not detect a write that the disk acknowledged and then lost. It takes no lock: hold
-// lock_node_directory().
+// state_file: the few words that a node must make durable before it sends anything, such as a term and a vote. The file
+// also records which node owns the directory.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -33,6 +24,19 @@
 
 namespace lockstep::node_storage {
 
+/// Stores the few words that a node must make durable before it sends anything, such as a term and a vote.
+///
+/// @code
+/// auto file = co_await basic_state_file<real::env, ballot>::open(env, "/var/lib/me", identity);
+/// ... file->state() ...                              // the last acknowledged state, or a later one
+/// co_await file->write(*effects.persist);            // then send
+/// @endcode
+///
+/// storage/state_format.hpp has the format, and state_layout, which each kind of state specialises.
+///
+/// Limits. It does not detect a write that the disk acknowledged and then lost. It takes no lock: hold
+/// lock_node_directory().
+///
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env, class State>
 class basic_state_file {
@@ -46,18 +50,20 @@ class basic_state_file {
   ///   the file system's error.
   /// Cancellation: not honoured once a sync has begun.
   static awaitable<std::unique_ptr<basic_state_file>> open(Env& env, std::string directory, node_identity identity,
-                                                           sync_on where = sync_on::disk_thread);
+                                                           sync_on thread = sync_on::disk_thread);
 
-  basic_state_file(passkey, std::string directory, node_identity identity, sync_on where)
+  /// Only open() can call this.
+  basic_state_file(passkey, std::string directory, node_identity identity, sync_on thread)
       : directory_(std::move(directory)),
         identity_(std::move(identity)),
-        where_(where),
+        where_(thread),
         shared_(std::make_shared<shared>()) {}
   basic_state_file(const basic_state_file&) = delete;
   basic_state_file& operator=(const basic_state_file&) = delete;
 
   /// The last durable state.
   [[nodiscard]] const State& state() const noexcept { return state_; }
+  /// The directory's owner. For an existing file, the group and the founders are the stored ones.
   [[nodiscard]] const node_identity& identity() const noexcept { return identity_; }
   /// Whether open() created the file.
   [[nodiscard]] bool is_new() const noexcept { return is_new_; }
@@ -117,11 +123,11 @@ class basic_state_file {
 // --- implementation
 
 template <environment Env, class State>
-auto basic_state_file<Env, State>::open(Env& env, std::string directory, node_identity identity, sync_on where)
+auto basic_state_file<Env, State>::open(Env& env, std::string directory, node_identity identity, sync_on thread)
     -> awaitable<std::unique_ptr<basic_state_file>> {
   assert(identity.node != 0 && identity.cluster.size() <= max_cluster_bytes);
   directory = absolute_path(env, std::move(directory));
-  auto result = std::make_unique<basic_state_file>(passkey(), directory, std::move(identity), where);
+  auto result = std::make_unique<basic_state_file>(passkey(), directory, std::move(identity), thread);
   error_code ec;
   const std::vector<std::string> names = env.list(directory, ec);
   if (ec == std::errc::no_such_file_or_directory) env.create_directory(directory, ec);
@@ -135,7 +141,7 @@ auto basic_state_file<Env, State>::open(Env& env, std::string directory, node_id
   result->read();
   // F2. After a failed sync, the content and the file's name may exist in the page cache only.
   ec = co_await result->write_slot(result->sequence_, result->state_);
-  if (!ec) ec = co_await env.sync_directory(directory, where);
+  if (!ec) ec = co_await env.sync_directory(directory, thread);
   if (ec) throw system_error(ec, "cannot sync " + result->path());
   co_return result;
 }

@@ -1,4 +1,4 @@
-// [building material] The format of a state file (storage/state_file.hpp).
+// The format of a state file (storage/state_file.hpp).
 //
 // DIR/hard_state has two slots of one page each. Writes alternate between them, so the last acknowledged state is never
 // overwritten:

@@ -16,8 +16,8 @@ LOCKSTEP_DECL awaitable<error_code> wait_list::wait() {
   co_return self.result();
 }
 
-LOCKSTEP_DECL awaitable<void> wait_list::wait_at(place& at) {
-  return detail::initiate_wait<void()>(start_waiting{this, &at, true});
+LOCKSTEP_DECL awaitable<void> wait_list::wait_at(place& waiter) {
+  return detail::initiate_wait<void()>(start_waiting{this, &waiter, true});
 }
 
 LOCKSTEP_DECL awaitable<error_code> wait_list::wait_uncancellable() {

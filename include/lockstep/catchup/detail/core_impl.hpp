@@ -87,11 +87,11 @@ LOCKSTEP_DECL void divergence_search::answer(index_t probe, bool agree) noexcept
 }
 
 LOCKSTEP_DECL decision decide(const subscribe_message& subscription, const position& base, const position& last,
-                              const std::optional<position>& own) noexcept {
+                              const std::optional<position>& source_position) noexcept {
   decision result;
   const index_t have = subscription.have.index;
-  const bool both_have = own && have >= base.index && have <= last.index;
-  if (both_have && *own == subscription.have) return result;
+  const bool both_have = source_position && have >= base.index && have <= last.index;
+  if (both_have && *source_position == subscription.have) return result;
   result.lowest = std::max(subscription.base, base.index);
   result.highest = std::min(have, last.index);
   if (result.lowest > result.highest) {

@@ -416,7 +416,7 @@ class follower_session {
     return *boundary;
   }
 
-  // A source that is only behind may be refilling, or may have lost these records.
+  // A source that is only behind may be under repair, or may have lost these records.
   awaitable<void> keep_records_after(position common) {
     co_await events_.diverged(common, common.index + 1, log_.last().index, std::string());
     throw system_error(errc::diverged, "records " + std::to_string(common.index + 1) + " to " +

@@ -123,11 +123,12 @@ LOCKSTEP_DECL file file::open(const std::string& path, open_mode mode, const asi
   return result;
 }
 
-LOCKSTEP_DECL std::size_t file::pread(std::uint64_t offset, mutable_bytes into, error_code& ec) const {
+LOCKSTEP_DECL std::size_t file::pread(std::uint64_t offset, mutable_bytes buffer, error_code& ec) const {
   ec.clear();
   std::size_t done = 0;
-  while (done < into.size()) {
-    const ssize_t got = ::pread(fd_.get(), into.data() + done, into.size() - done, static_cast<off_t>(offset + done));
+  while (done < buffer.size()) {
+    const ssize_t got =
+        ::pread(fd_.get(), buffer.data() + done, buffer.size() - done, static_cast<off_t>(offset + done));
     if (got < 0 && errno == EINTR) continue;
     if (got < 0) ec = detail::last_error();
     if (got <= 0) break;
@@ -147,12 +148,12 @@ struct file::write_and_sync {
   }
 };
 
-LOCKSTEP_DECL awaitable<error_code> file::datasync(sync_on where) { return pwrite_datasync(0, {}, where); }
+LOCKSTEP_DECL awaitable<error_code> file::datasync(sync_on thread) { return pwrite_datasync(0, {}, thread); }
 
-LOCKSTEP_DECL awaitable<error_code> file::pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> from,
-                                                          sync_on where) {
-  const write_and_sync job{fd_.get(), offset, from};
-  if (where == sync_on::caller) co_return job();
+LOCKSTEP_DECL awaitable<error_code> file::pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> buffers,
+                                                          sync_on thread) {
+  const write_and_sync job{fd_.get(), offset, buffers};
+  if (thread == sync_on::caller) co_return job();
   co_return co_await detail::run_on_disk_thread(executor_, *disk_, job);
 }
 

@@ -37,7 +37,7 @@ LOCKSTEP_DECL env::env(asio::any_io_executor executor, env_options options)
 LOCKSTEP_DECL env::~env() = default;
 
 // A handler that runs while this one waits proves that the executor is concurrent. An idle thread needs microseconds
-// for that. A change of the thread is more suspicious than the first call, and gets more patience.
+// for that. A change of the thread is more suspicious than the first call, and gets more time.
 LOCKSTEP_DECL void env::check_thread() const noexcept {
   constexpr unsigned most_checks = 4;  // a program may pass its io_context from thread to thread
   using plain = asio::io_context::executor_type;
@@ -61,16 +61,16 @@ LOCKSTEP_DECL void env::check_thread() const noexcept {
   std::abort();
 }
 
-LOCKSTEP_DECL acceptor env::listen(const address& where, error_code& ec) {
-  acceptor listening = acceptor::listen(executor_, where, ec);
+LOCKSTEP_DECL acceptor env::listen(const address& endpoint, error_code& ec) {
+  acceptor listening = acceptor::listen(executor_, endpoint, ec);
   if (encryption_) listening.encrypt(encryption_);
   return listening;
 }
 
-LOCKSTEP_DECL void env::rename(const std::string& from, const std::string& to, error_code& ec) {
-  detail::descriptor replaced = reclaimer_.hold(to);
-  ec = std::rename(from.c_str(), to.c_str()) == 0 ? error_code() : detail::last_error();
-  reclaimer_.reclaim(std::move(replaced), to);
+LOCKSTEP_DECL void env::rename(const std::string& old_path, const std::string& new_path, error_code& ec) {
+  detail::descriptor replaced = reclaimer_.hold(new_path);
+  ec = std::rename(old_path.c_str(), new_path.c_str()) == 0 ? error_code() : detail::last_error();
+  reclaimer_.reclaim(std::move(replaced), new_path);
 }
 
 LOCKSTEP_DECL void env::remove_file(const std::string& path, content is, error_code& ec) {
@@ -114,11 +114,11 @@ LOCKSTEP_DECL std::vector<std::string> env::list(const std::string& path, error_
   return names;
 }
 
-LOCKSTEP_DECL awaitable<error_code> env::sync_directory(const std::string& path, sync_on where) {
+LOCKSTEP_DECL awaitable<error_code> env::sync_directory(const std::string& path, sync_on thread) {
   const detail::directory_sync sync{path};
   const auto began = detail::space_reclaimer::clock::now();
   error_code ec;
-  if (where == sync_on::caller) {
+  if (thread == sync_on::caller) {
     ec = sync();
   } else {
     ec = co_await detail::run_on_disk_thread(executor_, disk_, sync);
@@ -127,11 +127,11 @@ LOCKSTEP_DECL awaitable<error_code> env::sync_directory(const std::string& path,
   co_return ec;
 }
 
-LOCKSTEP_DECL timer::timer(env& of) : timer_(of.get_executor()) {}
+LOCKSTEP_DECL timer::timer(env& owner) : timer_(owner.get_executor()) {}
 
-LOCKSTEP_DECL void timer::expires_at(time_point when) { timer_.expires_at(when); }
+LOCKSTEP_DECL void timer::expires_at(time_point deadline) { timer_.expires_at(deadline); }
 
-LOCKSTEP_DECL void timer::expires_after(duration after) { timer_.expires_after(after); }
+LOCKSTEP_DECL void timer::expires_after(duration delay) { timer_.expires_after(delay); }
 
 LOCKSTEP_DECL void timer::cancel() { timer_.cancel(); }
 
@@ -207,21 +207,21 @@ inline void rotate_if_too_many(std::vector<stream_endpoint>& candidates, duratio
 
 }  // namespace detail
 
-LOCKSTEP_DECL awaitable<env::stream> env::connect(address where, duration timeout) {
+LOCKSTEP_DECL awaitable<env::stream> env::connect(address destination, duration timeout) {
   const auto attempt = std::make_shared<detail::connecting>(executor_);
   const detail::stop_on_exit stop(attempt);
   const time_point deadline = saturating_add(now(), timeout);
 
   error_code ec;
   std::vector<detail::stream_endpoint> candidates;
-  if (where.is_unix()) {
-    const auto endpoint = detail::unix_endpoint(where.path, ec);
+  if (destination.is_unix()) {
+    const auto endpoint = detail::unix_endpoint(destination.path, ec);
     if (!ec) candidates.push_back(endpoint);
-  } else if (const auto ip = asio::ip::make_address(where.host, ec); !ec) {
-    candidates.emplace_back(asio::ip::tcp::endpoint(ip, where.port));
+  } else if (const auto ip = asio::ip::make_address(destination.host, ec); !ec) {
+    candidates.emplace_back(asio::ip::tcp::endpoint(ip, destination.port));
   } else {
     detail::connecting::expire_at(attempt, deadline);
-    const auto lookup = names_.begin(where.host, where.port, {attempt, &attempt->progress});
+    const auto lookup = names_.begin(destination.host, destination.port, {attempt, &attempt->progress});
     co_await attempt->progress.async_wait(asio::redirect_error(use_awaitable, ec));
     if (lookup->done) ec = lookup->error;
     if (attempt->expired) ec = errc::timed_out;
@@ -234,7 +234,7 @@ LOCKSTEP_DECL awaitable<env::stream> env::connect(address where, duration timeou
     ec = co_await detail::connecting::connect(attempt, candidates[candidates.size() - left], until);
     if (!ec || is_cancelled(ec) || now() >= deadline) break;
   }
-  if (ec) throw system_error(ec, "cannot connect to " + where.to_string());
+  if (ec) throw system_error(ec, "cannot connect to " + destination.to_string());
   stream connected(std::move(attempt->socket));
   if (!encryption_) co_return std::move(connected);
   connected.encrypt(*encryption_, encryption::side::client);
@@ -247,7 +247,7 @@ LOCKSTEP_DECL awaitable<env::stream> env::connect(address where, duration timeou
   } catch (const system_error&) {
     failure = std::current_exception();
   }
-  if (attempt->expired) throw system_error(errc::timed_out, "cannot connect to " + where.to_string());
+  if (attempt->expired) throw system_error(errc::timed_out, "cannot connect to " + destination.to_string());
   if (failure) std::rethrow_exception(failure);
   co_return std::move(connected);
 }

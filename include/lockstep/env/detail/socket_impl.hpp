@@ -58,8 +58,8 @@ LOCKSTEP_DECL stream::stream(detail::generic_socket socket) : socket_(std::move(
   socket_.native_non_blocking(true, ignored);
 }
 
-LOCKSTEP_DECL void stream::encrypt(encryption& by, encryption::side as) {
-  encrypted_ = by.begin(std::move(socket_), as);
+LOCKSTEP_DECL void stream::encrypt(encryption& provider, encryption::side role) {
+  encrypted_ = provider.begin(std::move(socket_), role);
 }
 
 LOCKSTEP_DECL std::size_t stream::write_now(std::span<const bytes_view> gather, error_code& ec) {
@@ -154,23 +154,24 @@ LOCKSTEP_DECL acceptor::acceptor(acceptor&& other) noexcept
 
 LOCKSTEP_DECL acceptor::~acceptor() { close(); }
 
-LOCKSTEP_DECL acceptor acceptor::listen(const asio::any_io_executor& executor, const address& where, error_code& ec) {
+LOCKSTEP_DECL acceptor acceptor::listen(const asio::any_io_executor& executor, const address& local_endpoint,
+                                        error_code& ec) {
   acceptor result(executor);
   asio::generic::stream_protocol::endpoint endpoint;
-  if (where.is_unix()) {
-    endpoint = detail::unix_endpoint(where.path, ec);
+  if (local_endpoint.is_unix()) {
+    endpoint = detail::unix_endpoint(local_endpoint.path, ec);
     if (ec) return result;
-    remove_stale(executor, endpoint, where.path);
+    remove_stale(executor, endpoint, local_endpoint.path);
   } else {
-    const auto ip = asio::ip::make_address(where.host == "localhost" ? "127.0.0.1" : where.host, ec);
+    const auto ip = asio::ip::make_address(local_endpoint.host == "localhost" ? "127.0.0.1" : local_endpoint.host, ec);
     if (ec) return result;
-    endpoint = asio::ip::tcp::endpoint(ip, where.port);
+    endpoint = asio::ip::tcp::endpoint(ip, local_endpoint.port);
   }
   result.socket_.open(endpoint.protocol(), ec);
   if (!ec) detail::close_on_exec(result.socket_.native_handle());
-  if (!ec && !where.is_unix()) result.socket_.set_option(asio::socket_base::reuse_address(true), ec);
+  if (!ec && !local_endpoint.is_unix()) result.socket_.set_option(asio::socket_base::reuse_address(true), ec);
   if (!ec) result.socket_.bind(endpoint, ec);
-  if (!ec) result.unix_path_ = where.path;
+  if (!ec) result.unix_path_ = local_endpoint.path;
   if (!ec) result.socket_.listen(asio::socket_base::max_listen_connections, ec);
   return result;
 }

@@ -52,14 +52,14 @@ std::optional<position> basic_log_reader<Env>::position_at(index_t index) {
 
 template <environment Env>
 template <class Visit>
-recovery_report basic_log_reader<Env>::for_each(index_t from, Visit&& visit) {
+recovery_report basic_log_reader<Env>::for_each(index_t first_index, Visit&& visit) {
   recovery_report report;
   report.last_good = base();
   const std::vector<segment_image>& segments = log_.directory.segments;
   const bool corrupt = log_.report.verdict == log_verdict::corrupt;
   const index_t end = corrupt ? ~index_t{0} : last().index;
   log_codec::record_verdict stopped_by = log_codec::record_verdict::incomplete;
-  const std::size_t begin = segment_of(from);
+  const std::size_t begin = segment_of(first_index);
   for (std::size_t i = begin; i < segments.size() && report.last_good.index < end; ++i) {
     if (!segments[i].readable()) break;
     if (i == begin) report.last_good = segments[i].header->base;
@@ -71,7 +71,7 @@ recovery_report basic_log_reader<Env>::for_each(index_t from, Visit&& visit) {
     for (record found; report.last_good.index < end && report.offset < image.size();) {
       stopped_by = log_codec::decode_record(image.subspan(report.offset), report.last_good, found);
       if (stopped_by != log_codec::record_verdict::ok) break;
-      if (found.index >= from && !visit(static_cast<const record&>(found))) return report;
+      if (found.index >= first_index && !visit(static_cast<const record&>(found))) return report;
       report.last_good = found.position();
       report.offset += log_format::record_bytes(found.payload.size());
     }

@@ -20,15 +20,15 @@ basic_mesh<Env>::basic_mesh(Env& env, mesh_options options)
 }
 
 template <environment Env>
-basic_mesh<Env>& basic_mesh<Env>::on(std::uint8_t kind, handler with) {
+basic_mesh<Env>& basic_mesh<Env>::on(std::uint8_t kind, handler callback) {
   assert(kind != frame_kind::keepalive && !handlers_.contains(kind));
-  handlers_[kind] = std::move(with);
+  handlers_[kind] = std::move(callback);
   return *this;
 }
 
 template <environment Env>
-basic_mesh<Env>& basic_mesh<Env>::on_event(listener with) {
-  listeners_.push_back(std::move(with));
+basic_mesh<Env>& basic_mesh<Env>::on_event(listener callback) {
+  listeners_.push_back(std::move(callback));
   return *this;
 }
 
@@ -196,21 +196,21 @@ void basic_mesh<Env>::notify(mesh_event::what is, const route& about, error_code
 // --- sending
 
 template <environment Env>
-bool basic_mesh<Env>::post(node_id to, std::uint8_t kind, std::uint64_t id, std::span<const bytes_view> parts,
+bool basic_mesh<Env>::post(node_id receiver, std::uint8_t kind, std::uint64_t id, std::span<const bytes_view> parts,
                            std::uint8_t flags) {
-  const route* const over = find(to);
+  const route* const over = find(receiver);
   return over && over->over && over->over->try_send(kind, id, parts, flags);
 }
 
 template <environment Env>
-void basic_mesh<Env>::post(const address& to, std::uint8_t kind, std::uint64_t id, bytes_view payload) {
+void basic_mesh<Env>::post(const address& receiver, std::uint8_t kind, std::uint64_t id, bytes_view payload) {
   if (gate_.is_closed()) return;
   // The limit drops only frames for new addresses, so a flood of those cannot block known ones.
   const bool is_new =
-      std::none_of(routes_.begin(), routes_.end(), [&to](const route& each) { return each.where == to; });
+      std::none_of(routes_.begin(), routes_.end(), [&receiver](const route& each) { return each.where == receiver; });
   if (is_new && routes_.size() >= max_routes) drop_unused_routes();
   if (is_new && routes_.size() >= max_routes) return;
-  route* const over = route_to(to);
+  route* const over = route_to(receiver);
   if (over->is_own) return;
   // For another address of a member, use the member's connection. It would drop that one if it accepted a second.
   const route* const known = find(over->reached);
@@ -227,10 +227,10 @@ void basic_mesh<Env>::post(const address& to, std::uint8_t kind, std::uint64_t i
 }
 
 template <environment Env>
-awaitable<error_code> basic_mesh<Env>::send(node_id to, std::uint8_t kind, std::uint64_t id,
+awaitable<error_code> basic_mesh<Env>::send(node_id receiver, std::uint8_t kind, std::uint64_t id,
                                             std::span<const bytes_view> parts, std::uint8_t flags,
                                             time_point deadline) {
-  const route* const over = find(to);
+  const route* const over = find(receiver);
   if (!over || !over->over) co_return generic_error(std::errc::not_connected);
   error_code ended;
   try {
@@ -246,19 +246,19 @@ awaitable<error_code> basic_mesh<Env>::send(node_id to, std::uint8_t kind, std::
 // --- incoming connections
 
 template <environment Env>
-awaitable<void> basic_mesh<Env>::serve(channel_type& from) {
-  const node_id id = from.peer().node;
+awaitable<void> basic_mesh<Env>::serve(channel_type& accepted) {
+  const node_id id = accepted.peer().node;
   if (id == 0) throw system_error(errc::wrong_node, "only nodes connect for this");
   if (gate_.is_closed()) throw system_error(errc::closed);
   const gate::holder inside(gate_);
   if (const route* const back = find(id); back && back->pause) back->pause->cancel();  // the node is up: dial it now
-  const auto self = sessions_.insert(sessions_.end(), session{id, &from});
+  const auto self = sessions_.insert(sessions_.end(), session{id, &accepted});
   std::exception_ptr ended;
   try {
     co_await wait_for_earlier(*self);
-    from.track_flow();
+    accepted.track_flow();
     for (const auto& each : renewals_) each(id);
-    co_await receive_from(id, from);
+    co_await receive_from(id, accepted);
   } catch (...) {
     ended = std::current_exception();
   }
@@ -320,8 +320,8 @@ std::optional<refusal> basic_mesh<Env>::admit(const peer_info& peer) const {
 // --- status and closing
 
 template <environment Env>
-bool basic_mesh<Env>::connected(node_id to) const noexcept {
-  const route* const known = find(to);
+bool basic_mesh<Env>::connected(node_id receiver) const noexcept {
+  const route* const known = find(receiver);
   return known && known->over;
 }
 
@@ -337,9 +337,9 @@ mesh_link basic_mesh<Env>::link_to(node_id other) const noexcept {
 }
 
 template <environment Env>
-bool basic_mesh<Env>::connected_process(node_id id, std::uint64_t life) const noexcept {
-  const auto is_it = [id, life](const channel_type* over) {
-    return over && over->peer().node == id && over->peer().features == life;
+bool basic_mesh<Env>::connected_process(node_id id, std::uint64_t incarnation) const noexcept {
+  const auto is_it = [id, incarnation](const channel_type* over) {
+    return over && over->peer().node == id && over->peer().features == incarnation;
   };
   return std::any_of(routes_.begin(), routes_.end(), [&](const route& each) { return is_it(each.over); }) ||
          std::any_of(sessions_.begin(), sessions_.end(), [&](const session& each) { return is_it(each.over); });

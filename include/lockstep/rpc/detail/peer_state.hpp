@@ -79,7 +79,7 @@ class peer_state : public std::enable_shared_from_this<peer_state<Env, Stream>> 
     std::size_t last_cost = 0;     ///< credit of the item that was read last
     std::int64_t open_credit = 0;  ///< bytes that the server may still send
     stream_window window;
-    time_point own_deadline = never;  ///< `deadline` without the patience
+    time_point own_deadline = never;  ///< `deadline` without the idle timeout
     duration patience{0};             ///< of a next() that waits
   };
 

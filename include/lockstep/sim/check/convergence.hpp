@@ -1,10 +1,4 @@
-// [building material] convergence: checks that replicas agree at every position and end at their leader's position.
-// Pure.
-//
-//   check::convergence replicas;
-//   replicas.holds(node, log.last(), now);                           // during the run, as often as wanted
-//   replicas.ends(leader, log.last(), fingerprint); …                // when everything is quiet
-//   auto broken = replicas.converged(leader);
+// convergence: checks that replicas agree at every position and end at their leader's position. Pure.
 #pragma once
 
 #include "lockstep/sim/check/violation.hpp"
@@ -14,15 +8,25 @@
 
 namespace lockstep::sim::check {
 
+/// Checks that replicas agree at every position, and end at their leader's position.
+///
+/// @code
+/// check::convergence replicas;
+/// replicas.holds(node, log.last(), now);                           // during the run, as often as wanted
+/// replicas.ends(leader, log.last(), fingerprint); …                // when everything is quiet
+/// auto broken = replicas.converged(leader);
+/// @endcode
+///
 /// Two nodes that hold a record with the same epoch and index must have the same chain checksum. If they report a hash
 /// of the resulting state, that must be equal too.
 class convergence {
  public:
-  /// Reports that `node` holds the record at `at`, and that applying the history up to it gives `state`.
-  violation holds(node_id node, const position& at, moment when, std::optional<std::uint64_t> state = std::nullopt);
+  /// Reports that `node` holds the record at `log_position`, and that applying the history up to it gives `state`.
+  violation holds(node_id node, const position& log_position, moment now,
+                  std::optional<std::uint64_t> state = std::nullopt);
 
   /// Reports the position of `node` at the end of the run. The last call counts.
-  void ends(node_id node, const position& at, std::optional<std::uint64_t> state = std::nullopt);
+  void ends(node_id node, const position& log_position, std::optional<std::uint64_t> state = std::nullopt);
 
   /// Checks that every node passed to ends() has the leader's position and state.
   [[nodiscard]] violation converged(node_id leader) const;

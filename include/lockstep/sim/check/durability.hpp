@@ -1,23 +1,4 @@
-// [building material] durability_oracle: checks that recovery from the durable bytes alone would find a record.
-//
-//   struct durable_view {                                        // of a simulated disk
-//     std::vector<std::pair<std::string, durable_file>> list(const std::string& directory);
-//     std::uint64_t version(const std::string& directory);
-//   };
-//   struct durable_file {
-//     std::uint64_t version();
-//     std::size_t read(std::uint64_t offset, mutable_bytes to);
-//   };
-//   check::durability_oracle oracle(view, "/log");
-//   … at each acknowledgement, before it is passed on …
-//   auto broken = oracle.must_hold(position);
-//
-// The library's own recovery (log/recovery.hpp) judges the bytes. It sees every record of every segment, but does not
-// apply the in-flight limit to the bytes after the last good record.
-//
-// Verified bytes are not read again, so a check is cheap. For each changed segment the oracle reads the header, the
-// last verified record and the new bytes after it. If the header or that record has changed, it rereads the whole
-// segment. It notices damage in the middle of verified bytes only after forget().
+// durability_oracle: checks that recovery from the durable bytes alone would find a record.
 #pragma once
 
 #include "lockstep/log/directory.hpp"
@@ -55,10 +36,34 @@ concept durable_source = requires(T& source, const std::string& directory) {
   { source.version(directory) } -> std::equality_comparable;
 };
 
-/// See the top of this file. The source outlives it.
+/// Checks that recovery from the durable bytes alone would find a record.
+///
+/// @code
+/// struct durable_view {                                        // of a simulated disk
+///   std::vector<std::pair<std::string, durable_file>> list(const std::string& directory);
+///   std::uint64_t version(const std::string& directory);
+/// };
+/// struct durable_file {
+///   std::uint64_t version();
+///   std::size_t read(std::uint64_t offset, mutable_bytes to);
+/// };
+/// check::durability_oracle oracle(view, "/log");
+/// … at each acknowledgement, before it is passed on …
+/// auto broken = oracle.must_hold(position);
+/// @endcode
+///
+/// The library's own recovery (log/recovery.hpp) judges the bytes. It sees every record of every segment, but does not
+/// apply the in-flight limit to the bytes after the last good record.
+///
+/// Verified bytes are not read again, so a check is cheap. For each changed segment the oracle reads the header, the
+/// last verified record and the new bytes after it. If the header or that record has changed, it rereads the whole
+/// segment. It notices damage in the middle of verified bytes only after forget().
+///
+/// The source outlives it.
 template <durable_source Source>
 class durability_oracle {
  public:
+  /// Watches the log in `directory`. Nothing is read until the first check.
   durability_oracle(Source& source, std::string directory) : source_(source), directory_(std::move(directory)) {}
 
   /// Returns the report that recovery would give now.
@@ -93,21 +98,21 @@ class durability_oracle {
     return report_.verdict == log_verdict::corrupt ? std::nullopt : std::optional(report_.last_good);
   }
 
-  /// Checks that the record at `at` may be acknowledged now. A record below the log's base counts as held.
-  violation must_hold(const position& at) {
+  /// Checks that the record at `place` may be acknowledged now. A record below the log's base counts as held.
+  violation must_hold(const position& place) {
     look();
     const auto but_recovery = [&](const std::string& fails) {
-      return directory_ + ": " + detail::text(at) + " was acknowledged, but recovery from the durable bytes would " +
+      return directory_ + ": " + detail::text(place) + " was acknowledged, but recovery from the durable bytes would " +
              fails;
     };
     if (report_.verdict == log_verdict::corrupt) {
       return but_recovery("find the log corrupt: " + where() + report_.reason);
     }
-    if (at.index > report_.last_good.index) {
+    if (place.index > report_.last_good.index) {
       return but_recovery("end at record " + detail::text(report_.last_good.index) + why_it_ends());
     }
-    const std::optional<position> held = find(at.index);
-    if (held && *held != at) return but_recovery("find " + detail::text(*held) + " there");
+    const std::optional<position> held = find(place.index);
+    if (held && *held != place) return but_recovery("find " + detail::text(*held) + " there");
     return std::nullopt;
   }
 

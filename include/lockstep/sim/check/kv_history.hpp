@@ -1,12 +1,4 @@
-// [building material] kv_history: the requests that clients made to a key-value map, with their times and responses.
-// Pure.
-//
-//   check::kv_history history;
-//   const auto op = history.put(client, "x", 17, now);
-//   history.done(op, now, commit_index);              // or failed(op, now); no call: outcome unknown
-//   const auto got = history.get(client, "x", now);
-//   history.read(got, 17, now);
-//   auto broken = check_linearizable(history).broken();   // linearizability.hpp; or commit_order.hpp, which is linear
+// kv_history: the requests that clients made to a key-value map, with their times and responses. Pure.
 #pragma once
 
 #include "lockstep/sim/check/violation.hpp"
@@ -36,6 +28,7 @@ enum class kv_outcome {
   failed,   ///< certainly had no effect
 };
 
+/// One request in a kv_history, with its response if it got one.
 struct kv_operation {
   std::uint64_t client = 0;
   std::size_t key = 0;  ///< see kv_history::key_name
@@ -50,6 +43,7 @@ struct kv_operation {
   /// state that served it. 0 if unknown.
   std::uint64_t commit = 0;
 
+  /// Whether it certainly took effect. False for a failure and for an unknown outcome.
   [[nodiscard]] bool is_done() const noexcept { return outcome == kv_outcome::done; }
   /// Changes the map, or may do so.
   [[nodiscard]] bool writes() const noexcept;
@@ -59,17 +53,29 @@ struct kv_operation {
 
 /// A history of operations on a map whose keys are independent and absent at first. Operations of one client may
 /// overlap.
+///
+/// @code
+/// check::kv_history history;
+/// const auto op = history.put(client, "x", 17, now);
+/// history.done(op, now, commit_index);              // or failed(op, now); no call: outcome unknown
+/// const auto got = history.get(client, "x", now);
+/// history.read(got, 17, now);
+/// auto broken = check_linearizable(history).broken();   // linearizability.hpp; or commit_order.hpp, which is linear
+/// @endcode
 class kv_history {
  public:
   using op = std::size_t;
 
   // --- invocations
+  /// Records the start of a write. Pass the result to done() or failed().
   op put(std::uint64_t client, std::string_view key, value_id value, moment now) {
     return invoked(client, key, kv_action::put, absent, value, now);
   }
+  /// Records the start of a read. Pass the result to read() or failed().
   op get(std::uint64_t client, std::string_view key, moment now) {
     return invoked(client, key, kv_action::get, absent, absent, now);
   }
+  /// Records the start of a delete. Pass the result to done() or failed().
   op erase(std::uint64_t client, std::string_view key, moment now) {
     return invoked(client, key, kv_action::erase, absent, absent, now);
   }
@@ -80,23 +86,26 @@ class kv_history {
 
   // --- responses (an operation without one may or may not have taken effect)
   /// A put or an erase succeeded.
-  void done(op which, moment now, std::uint64_t commit = 0) { answered(which, kv_outcome::done, now, commit); }
+  void done(op operation, moment now, std::uint64_t commit = 0) { answered(operation, kv_outcome::done, now, commit); }
   /// A get returned `value`. @param state  the last commit of the state it was answered from.
-  void read(op which, value_id value, moment now, std::uint64_t state = 0) {
-    answered(which, kv_outcome::done, now, state).value = value;
+  void read(op operation, value_id value, moment now, std::uint64_t state = 0) {
+    answered(operation, kv_outcome::done, now, state).value = value;
   }
   /// A compare_swap found what it expected, or did not. @param commit  its own, or that of the state it found.
-  void swapped(op which, bool yes, moment now, std::uint64_t commit = 0) {
-    answered(which, kv_outcome::done, now, commit).swapped = yes;
+  void swapped(op operation, bool success, moment now, std::uint64_t commit = 0) {
+    answered(operation, kv_outcome::done, now, commit).swapped = success;
   }
   /// It had no effect and never will.
-  void failed(op which, moment now) { answered(which, kv_outcome::failed, now, 0); }
+  void failed(op operation, moment now) { answered(operation, kv_outcome::failed, now, 0); }
   /// Reports that the system's own record shows the write at `commit`, whether or not its client knows.
-  void committed(op which, std::uint64_t commit) { operations_[which].commit = commit; }
+  void committed(op operation, std::uint64_t commit) { operations_[operation].commit = commit; }
 
   // --- accessors
+  /// All operations in the order of recording. An `op` is an index into them.
   [[nodiscard]] std::span<const kv_operation> operations() const noexcept { return operations_; }
+  /// The number of different keys. They are numbered from 0.
   [[nodiscard]] std::size_t keys() const noexcept { return names_.size(); }
+  /// The text of the key with this number; see kv_operation::key.
   [[nodiscard]] const std::string& key_name(std::size_t key) const { return names_[key]; }
   /// The operations on a key, in the order in which they were recorded.
   [[nodiscard]] std::span<const op> of_key(std::size_t key) const { return by_key_[key]; }

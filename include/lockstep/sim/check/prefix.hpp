@@ -1,11 +1,4 @@
-// [building material] log_history and delivered_prefix: check that a log or a connection loses, invents and reorders
-// nothing. Pure.
-//
-//   check::log_history history("log of node 1");
-//   history.appended(log.last(), xxh3_64(payload));       // each record, in order
-//   history.acknowledged(index);                          // durable() returned
-//   … crash, open again …
-//   auto broken = history.recovered(log.base(), [&](auto&& sink) { for (each record) sink(position, hash); });
+// log_history and delivered_prefix: check that a log or a connection loses, invents and reorders nothing. Pure.
 #pragma once
 
 #include "lockstep/sim/check/violation.hpp"
@@ -30,13 +23,21 @@ struct logged_record {
 /// Tracks the appends and acknowledgements of one log across restarts. A recovered log must be a prefix of the appended
 /// records, with the same positions and payloads and without gaps. It must hold every acknowledged record. An
 /// unacknowledged suffix may be missing.
+///
+/// @code
+/// check::log_history history("log of node 1");
+/// history.appended(log.last(), xxh3_64(payload));       // each record, in order
+/// history.acknowledged(index);                          // durable() returned
+/// … crash, open again …
+/// auto broken = history.recovered(log.base(), [&](auto&& sink) { for (each record) sink(position, hash); });
+/// @endcode
 class log_history {
  public:
   /// @param name  begins every message.
   explicit log_history(std::string name = "log", const position& base = {});
 
   /// Reports an appended record. Call it in log order.
-  violation appended(const position& at, std::uint64_t payload_hash);
+  violation appended(const position& place, std::uint64_t payload_hash);
 
   /// The log promised that everything up to `index` survives.
   violation acknowledged(index_t index);
@@ -57,14 +58,14 @@ class log_history {
   /// Checks a log that was opened after a crash. The recovered records become the history and count as acknowledged,
   /// because opening makes them durable. A violation leaves the history unchanged.
   /// @param base  the position before the first record found.
-  /// @param each  called once with a sink(const position&, std::uint64_t payload_hash), which it calls in order.
+  /// @param producer  called once with a sink(const position&, std::uint64_t payload_hash), which it calls in order.
   template <class Each>
   requires(!std::convertible_to<Each, std::span<const logged_record>>) violation
-      recovered(const position& base, Each&& each) {
+      recovered(const position& base, Each&& producer) {
     if (violation begin = check_base(base)) return begin;
     violation found;
     index_t end = base.index;
-    std::forward<Each>(each)([&](const position& at, std::uint64_t payload_hash) {
+    std::forward<Each>(producer)([&](const position& at, std::uint64_t payload_hash) {
       if (!found) found = check_record(end, {at, payload_hash});
       if (!found) ++end;
     });
@@ -75,9 +76,13 @@ class log_history {
     if (!found) adopt(base, end);
     return found;
   }
+  /// Like the other recovered(), for records that are already collected in log order.
   violation recovered(const position& base, std::span<const logged_record> records);
+  /// The position before the first record that the history tracks.
   [[nodiscard]] const position& base() const noexcept { return base_; }
+  /// The newest record, acknowledged or not; base() if there is none.
   [[nodiscard]] const position& last() const noexcept { return records_.empty() ? base_ : records_.back().position; }
+  /// The index up to which a recovered log must have every record.
   [[nodiscard]] index_t last_acknowledged() const noexcept { return acknowledged_; }
 
  private:

@@ -1,10 +1,4 @@
-// [building material] read_your_writes: checks that reads from replicas are no staler than their session allows. Pure.
-//
-//   check::read_your_writes reads;
-//   reads.committed(key, index, value);                      // the truth: each write of the history, in order
-//   reads.wrote(session, index);                             // the session's write was acknowledged
-//   reads.read(session, key, min_index, served_index, value, now);
-//   auto broken = reads.finished();                          // after all commits are reported
+// read_your_writes: checks that reads from replicas are no staler than their session allows. Pure.
 #pragma once
 
 #include "lockstep/sim/check/kv_history.hpp"
@@ -23,6 +17,14 @@ namespace lockstep::sim::check {
 /// Checks sequential consistency per session. A read with minimum position P is served from a state that holds the
 /// history up to P or further. The session must choose a P that covers all its earlier writes and reads. Its reads
 /// never go back in time. A read returns the value of the last write in the state that served it.
+///
+/// @code
+/// check::read_your_writes reads;
+/// reads.committed(key, index, value);                      // the truth: each write of the history, in order
+/// reads.wrote(session, index);                             // the session's write was acknowledged
+/// reads.read(session, key, min_index, served_index, value, now);
+/// auto broken = reads.finished();                          // after all commits are reported
+/// @endcode
 class read_your_writes {
  public:
   /// Reports that a write of `key` took effect as record `index`; `value` is `absent` for a delete. Call it in order of
@@ -37,7 +39,7 @@ class read_your_writes {
   /// @param served_index  the last index of the state that served it; 0 if the replica does not report that.
   /// @return a violation of the session's order. finished() reports wrong values.
   violation read(std::uint64_t session, std::string_view key, index_t min_index, index_t served_index, value_id value,
-                 moment when);
+                 moment now);
 
   /// Checks the value of every read. Call it after all commits are reported.
   [[nodiscard]] violation finished() const;

@@ -1,19 +1,4 @@
-// [building material] total_order: the rules of total order broadcast. Pure.
-//
-//   check::total_order order;
-//   order.sent(sender, number, hash, now);                              // numbers rise per sender
-//   order.delivered(node, sequence, sender, number, hash, now);         // sequences begin at 1
-//   order.crashed(node); order.restarted(node, durable_sequence);
-//   auto broken = order.finished();                                     // when everything is quiet
-//
-// - Validity: a message from a correct sender is eventually delivered.
-// - Uniform agreement: if any node delivers a message, even just before a crash, all correct nodes deliver it.
-// - Integrity: a delivered message was sent, is unchanged, and is delivered once.
-// - Total order: a sequence number names the same message at every node, and nodes deliver without gaps.
-// - FIFO: a sender's messages keep their order, and none is skipped unless the sender gave up on it.
-//
-// The rules and their names are from Défago, Schiper, Urbán, "Total order broadcast and multicast algorithms", 2004,
-// section 2.
+// total_order: the rules of total order broadcast. Pure.
 #pragma once
 
 #include "lockstep/sim/check/violation.hpp"
@@ -26,24 +11,44 @@
 
 namespace lockstep::sim::check {
 
-/// See the top of this file. Each violation begins with the name of the broken rule.
+/// Checks the rules of total order broadcast.
+///
+/// @code
+/// check::total_order order;
+/// order.sent(sender, number, hash, now);                              // numbers rise per sender
+/// order.delivered(node, sequence, sender, number, hash, now);         // sequences begin at 1
+/// order.crashed(node); order.restarted(node, durable_sequence);
+/// auto broken = order.finished();                                     // when everything is quiet
+/// @endcode
+///
+/// - Validity: a message from a correct sender is eventually delivered.
+/// - Uniform agreement: if any node delivers a message, even just before a crash, all correct nodes deliver it.
+/// - Integrity: a delivered message was sent, is unchanged, and is delivered once.
+/// - Total order: a sequence number names the same message at every node, and nodes deliver without gaps.
+/// - FIFO: a sender's messages keep their order, and none is skipped unless the sender gave up on it.
+///
+/// The rules and their names are from Défago, Schiper, Urbán, "Total order broadcast and multicast algorithms", 2004,
+/// section 2.
+///
+/// Each violation begins with the name of the broken rule.
 class total_order {
  public:
   using sequence = std::uint64_t;
 
-  /// Adds a node that must deliver every message starting at `from`, unless it is down at the end of the run. Call it
-  /// before the node's first delivery. Without the call a node starts at 1.
-  void joined(node_id node, sequence from = 1);
+  /// Adds a node that must deliver every message starting at `first_sequence`, unless it is down at the end of the run.
+  /// Call it before the node's first delivery. Without the call a node starts at 1.
+  void joined(node_id node, sequence first_sequence = 1);
 
   /// Reports that `sender` submitted its message `number`. Numbers increase, not necessarily by 1. Call it before any
   /// node delivers the message.
-  violation sent(node_id sender, std::uint64_t number, std::uint64_t hash, moment when);
+  violation sent(node_id sender, std::uint64_t number, std::uint64_t hash, moment now);
 
   /// Reports that the sender got an unknown outcome or stopped waiting. The message may be delivered later or never.
   void given_up(node_id sender, std::uint64_t number);
 
   /// `node` handed message `number` of `sender` to its application as the one with this sequence number.
-  violation delivered(node_id node, sequence at, node_id sender, std::uint64_t number, std::uint64_t hash, moment when);
+  violation delivered(node_id node, sequence sequence_number, node_id sender, std::uint64_t number, std::uint64_t hash,
+                      moment now);
 
   /// Reports that `node` stopped. Its messages that no node has delivered yet may be lost.
   void crashed(node_id node);
@@ -51,8 +56,8 @@ class total_order {
   /// Reports that `node` restarted. It delivers the messages after `durable` again.
   violation restarted(node_id node, sequence durable);
 
-  /// Reports that `node` installed a state that covers everything up to `through`, and continues after it.
-  violation installed(node_id node, sequence through);
+  /// Reports that `node` installed a state that covers everything up to `last_sequence`, and continues after it.
+  violation installed(node_id node, sequence last_sequence);
 
   /// Checks agreement and validity. Call it when the run has had time to settle.
   [[nodiscard]] violation finished() const;

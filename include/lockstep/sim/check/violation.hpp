@@ -1,4 +1,4 @@
-// [building material] violation: the result of a checker. Pure.
+// violation: the result of a checker. Pure.
 //
 // A test reports the events of a run to a checker, and the checker returns any guarantee that they break. Checkers do
 // no I/O, read no clock and keep no globals. Time is any increasing value, such as virtual nanoseconds or an event

@@ -1,4 +1,4 @@
-// [building material] A part of lockstep/sim/compiled.hpp: frames, rpc, the log and catch-up.
+// A part of lockstep/sim/compiled.hpp: frames, rpc, the log and catch-up.
 #pragma once
 
 #include "lockstep/catchup.hpp"

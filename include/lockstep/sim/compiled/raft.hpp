@@ -1,4 +1,4 @@
-// [building material] A part of lockstep/sim/compiled.hpp: Raft, with the service layer.
+// A part of lockstep/sim/compiled.hpp: Raft, with the service layer.
 #pragma once
 
 #include "lockstep/compiled/detail/lists.hpp"

@@ -1,4 +1,4 @@
-// [building material] A part of lockstep/sim/compiled.hpp: election, membership and sequencer.
+// A part of lockstep/sim/compiled.hpp: election, membership and sequencer.
 #pragma once
 
 #include "lockstep/compiled/detail/lists.hpp"

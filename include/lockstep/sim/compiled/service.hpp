@@ -1,4 +1,4 @@
-// [building material] A part of lockstep/sim/compiled/raft.hpp: the service layer, without an engine.
+// A part of lockstep/sim/compiled/raft.hpp: the service layer, without an engine.
 #pragma once
 
 #include "lockstep/compiled/detail/lists.hpp"

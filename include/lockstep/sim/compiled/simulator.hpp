@@ -1,4 +1,4 @@
-// [building material] A part of lockstep/sim/compiled.hpp: the simulator itself.
+// A part of lockstep/sim/compiled.hpp: the simulator itself.
 #pragma once
 
 #include "lockstep/sim/explore.hpp"

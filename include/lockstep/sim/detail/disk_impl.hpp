@@ -8,7 +8,7 @@ namespace lockstep::sim {
 
 LOCKSTEP_SIM_DECL disk::disk(std::uint64_t capacity) : state_(std::make_shared<state>()) { set_capacity(capacity); }
 
-LOCKSTEP_SIM_DECL void disk::inject(fault what) { state_->faults.push_back(std::move(what)); }
+LOCKSTEP_SIM_DECL void disk::inject(fault failure) { state_->faults.push_back(std::move(failure)); }
 LOCKSTEP_SIM_DECL void disk::fail_operation(std::uint64_t nth, int error_number) {
   inject({.nth = nth, .error = disk_error(error_number)});
 }
@@ -52,19 +52,19 @@ LOCKSTEP_SIM_DECL std::string disk::story(std::size_t last) const {
 }
 LOCKSTEP_SIM_DECL void disk::on_operation(std::function<void(const op&)> hook) { state_->hook = std::move(hook); }
 
-LOCKSTEP_SIM_DECL std::vector<std::string> disk::files(view which) const {
+LOCKSTEP_SIM_DECL std::vector<std::string> disk::files(view contents) const {
   std::vector<std::string> paths;
-  state::walk(*state_->root, which, "", [&paths](const std::string& path, const auto&) { paths.push_back(path); });
+  state::walk(*state_->root, contents, "", [&paths](const std::string& path, const auto&) { paths.push_back(path); });
   std::sort(paths.begin(), paths.end());
   return paths;
 }
-LOCKSTEP_SIM_DECL bool disk::exists(const std::string& path, view which) const {
-  return state_->find(path, which) != nullptr;
+LOCKSTEP_SIM_DECL bool disk::exists(const std::string& path, view contents) const {
+  return state_->find(path, contents) != nullptr;
 }
-LOCKSTEP_SIM_DECL std::optional<std::vector<std::byte>> disk::bytes(const std::string& path, view which) const {
-  const auto found = state_->find(path, which);
+LOCKSTEP_SIM_DECL std::optional<std::vector<std::byte>> disk::bytes(const std::string& path, view contents) const {
+  const auto found = state_->find(path, contents);
   if (!found) return std::nullopt;
-  if (which == view::durable) return found->durable_bytes();
+  if (contents == view::durable) return found->durable_bytes();
   return std::vector<std::byte>(found->cached.data(), found->cached.data() + found->size);
 }
 LOCKSTEP_SIM_DECL std::vector<std::pair<std::string, durable_file>> disk::durable_files(

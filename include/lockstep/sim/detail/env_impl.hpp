@@ -6,15 +6,15 @@
 
 namespace lockstep::sim {
 
-LOCKSTEP_SIM_DECL env::env(process& owner, node& on, random_stream random)
+LOCKSTEP_SIM_DECL env::env(process& owner, node& host, random_stream random)
     : process_(owner),
-      on_(on),
-      disk_(on.storage.state_),
+      on_(host),
+      disk_(host.storage.state_),
       executor_(owner.get_executor()),
       random_(random),
       started_at_(owner.in().elapsed()),
-      drift_ppm_(on.clock.drift_ppm) {
-  process_.descriptor_limit = on.descriptor_limit;
+      drift_ppm_(host.clock.drift_ppm) {
+  process_.descriptor_limit = host.descriptor_limit;
 }
 
 LOCKSTEP_SIM_DECL bool env::descriptors_left(std::size_t count) const {
@@ -50,9 +50,9 @@ LOCKSTEP_SIM_DECL duration env::world_time(time_point local) const noexcept {
 
 // --- timers
 
-LOCKSTEP_SIM_DECL void env::timer::expires_at(time_point when) {
+LOCKSTEP_SIM_DECL void env::timer::expires_at(time_point deadline) {
   cancel();
-  when_ = when;
+  when_ = deadline;
 }
 
 LOCKSTEP_SIM_DECL void env::timer::cancel() {
@@ -151,8 +151,8 @@ LOCKSTEP_SIM_DECL env::file env::open(const std::string& path, open_mode mode, e
   return result;
 }
 
-LOCKSTEP_SIM_DECL void env::rename(const std::string& from, const std::string& to, error_code& ec) {
-  if (!dead(ec)) disk_->rename(from, to, ec);
+LOCKSTEP_SIM_DECL void env::rename(const std::string& old_path, const std::string& new_path, error_code& ec) {
+  if (!dead(ec)) disk_->rename(old_path, new_path, ec);
 }
 
 LOCKSTEP_SIM_DECL void env::remove(const std::string& path, error_code& ec) {
@@ -172,8 +172,8 @@ LOCKSTEP_SIM_DECL std::vector<std::string> env::list(const std::string& path, er
   return disk_->list(path, ec);
 }
 
-LOCKSTEP_SIM_DECL awaitable<error_code> env::sync_directory(std::string path, sync_on where) {
-  return run_sync(where, [disk = disk_, named = std::move(path)](disk_state::sync& sync) {
+LOCKSTEP_SIM_DECL awaitable<error_code> env::sync_directory(std::string path, sync_on thread) {
+  return run_sync(thread, [disk = disk_, named = std::move(path)](disk_state::sync& sync) {
     sync = disk->begin_sync_directory(named);
     return error_code();
   });
@@ -184,29 +184,30 @@ LOCKSTEP_SIM_DECL env::file_lock env::lock(const std::string& path, error_code& 
   return file_lock(disk_, path, on_.next_pid(), ec);
 }
 
-LOCKSTEP_SIM_DECL std::size_t env::file::pread(std::uint64_t offset, mutable_bytes into, error_code& ec) const {
+LOCKSTEP_SIM_DECL std::size_t env::file::pread(std::uint64_t offset, mutable_bytes buffer, error_code& ec) const {
   if (env_->dead(ec)) return 0;
-  return env_->disk_->pread(*file_->node, path_, offset, into, ec);
+  return env_->disk_->pread(*file_->node, path_, offset, buffer, ec);
 }
 
-LOCKSTEP_SIM_DECL void env::file::pwrite(std::uint64_t offset, std::span<const bytes_view> from, error_code& ec) {
-  if (!env_->dead(ec)) ec = env_->disk_->pwrite(*file_->node, path_, offset, from, writable_);
-  if (!ec) env_->on_.note_written(from);
+LOCKSTEP_SIM_DECL void env::file::pwrite(std::uint64_t offset, std::span<const bytes_view> buffers, error_code& ec) {
+  if (!env_->dead(ec)) ec = env_->disk_->pwrite(*file_->node, path_, offset, buffers, writable_);
+  if (!ec) env_->on_.note_written(buffers);
 }
 
-LOCKSTEP_SIM_DECL awaitable<error_code> env::file::datasync(sync_on where) {
-  return env_->run_sync(where, [disk = env_->disk_, file = file_, path = path_](disk_state::sync& sync) {
+LOCKSTEP_SIM_DECL awaitable<error_code> env::file::datasync(sync_on thread) {
+  return env_->run_sync(thread, [disk = env_->disk_, file = file_, path = path_](disk_state::sync& sync) {
     sync = disk->begin_datasync(file->node, path);
     return error_code();
   });
 }
 
 LOCKSTEP_SIM_DECL awaitable<error_code> env::file::pwrite_datasync(std::uint64_t offset,
-                                                                   std::span<const bytes_view> from, sync_on where) {
-  env_->on_.note_written(from);
-  return env_->run_sync(where, [disk = env_->disk_, file = file_, path = path_, offset, from,
-                                writable = writable_](disk_state::sync& sync) {
-    const error_code ec = disk->pwrite(*file->node, path, offset, from, writable);
+                                                                   std::span<const bytes_view> buffers,
+                                                                   sync_on thread) {
+  env_->on_.note_written(buffers);
+  return env_->run_sync(thread, [disk = env_->disk_, file = file_, path = path_, offset, buffers,
+                                 writable = writable_](disk_state::sync& sync) {
+    const error_code ec = disk->pwrite(*file->node, path, offset, buffers, writable);
     if (!ec) sync = disk->begin_datasync(file->node, path);
     return ec;
   });
@@ -305,7 +306,7 @@ struct env::connecting : std::enable_shared_from_this<env::connecting> {
   }
 };
 
-LOCKSTEP_SIM_DECL awaitable<env::stream> env::connect(address where, duration timeout) {
+LOCKSTEP_SIM_DECL awaitable<env::stream> env::connect(address destination, duration timeout) {
   struct attempt_in_frame {
     const std::shared_ptr<connecting> of;
     explicit attempt_in_frame(std::shared_ptr<connecting> begun) : of(std::move(begun)) {}
@@ -316,23 +317,23 @@ LOCKSTEP_SIM_DECL awaitable<env::stream> env::connect(address where, duration ti
       if (of->made) of->made->close(0);
     }
   };
-  machine* const to = where.is_unix() ? &on_ : on_.in().net().resolve(on_, where.host);
-  if (!to) throw system_error(asio::error::host_not_found, "cannot connect to " + where.to_string());
+  machine* const to = destination.is_unix() ? &on_ : on_.in().net().resolve(on_, destination.host);
+  if (!to) throw system_error(asio::error::host_not_found, "cannot connect to " + destination.to_string());
   if (!descriptors_left(1)) {
-    throw system_error(asio::error::no_descriptors, "cannot connect to " + where.to_string());
+    throw system_error(asio::error::no_descriptors, "cannot connect to " + destination.to_string());
   }
-  const attempt_in_frame attempt(std::make_shared<connecting>(on_.in().net(), process_, on_, to, where));
+  const attempt_in_frame attempt(std::make_shared<connecting>(on_.in().net(), process_, on_, to, destination));
   attempt.of->begin(timeout);
   error_code ec;
   while (!ec && !attempt.of->over) ec = co_await attempt.of->done.wait();
   if (!ec) ec = attempt.of->failure;
-  if (ec) throw system_error(ec, "cannot connect to " + where.to_string());
+  if (ec) throw system_error(ec, "cannot connect to " + destination.to_string());
   co_return stream(std::exchange(attempt.of->made, nullptr), 0, executor_);
 }
 
-LOCKSTEP_SIM_DECL env::acceptor env::listen(const address& where, error_code& ec) {
+LOCKSTEP_SIM_DECL env::acceptor env::listen(const address& endpoint, error_code& ec) {
   if (dead(ec)) return {};
-  return acceptor(on_.in().net(), process_, on_, where, ec);
+  return acceptor(on_.in().net(), process_, on_, endpoint, ec);
 }
 
 }  // namespace lockstep::sim

@@ -6,12 +6,12 @@
 
 namespace lockstep::sim {
 
-LOCKSTEP_SIM_DECL run_result run_seed(const scenario& of, const run_options& options) {
+LOCKSTEP_SIM_DECL run_result run_seed(const scenario& subject, const run_options& options) {
   run_result result;
   result.seed = options.seed;
   simulation run(options);
   try {
-    of.run(run);
+    subject.run(run);
   } catch (const std::exception& wrong) {
     result.failure = wrong.what();
   } catch (...) {
@@ -260,9 +260,9 @@ class seeds_in_order {
 
 }  // namespace detail
 
-LOCKSTEP_SIM_DECL shrunk_failure shrink(const scenario& of, const run_options& options, const run_result& failed,
+LOCKSTEP_SIM_DECL shrunk_failure shrink(const scenario& subject, const run_options& options, const run_result& failed,
                                         const shrink_limits& limits) {
-  detail::fault_shrinker shrinker(of, options, failed, limits);
+  detail::fault_shrinker shrinker(subject, options, failed, limits);
   shrinker.shrink();
   shrunk_failure found;
   found.full = failed;
@@ -272,11 +272,11 @@ LOCKSTEP_SIM_DECL shrunk_failure shrink(const scenario& of, const run_options& o
   run_options last = options;
   last.only = found.only;
   last.keep_timeline = true;
-  found.small = run_seed(of, last);
+  found.small = run_seed(subject, last);
   return found;
 }
 
-LOCKSTEP_SIM_DECL exploration explore(const scenario& of, const explore_options& options) {
+LOCKSTEP_SIM_DECL exploration explore(const scenario& subject, const explore_options& options) {
   detail::seeds_in_order results(options);
   std::atomic<std::uint64_t> next = options.first_seed;
   std::atomic<bool> stop = false;
@@ -293,10 +293,10 @@ LOCKSTEP_SIM_DECL exploration explore(const scenario& of, const explore_options&
       const std::uint64_t seed = next++;
       if (seed - options.first_seed >= options.seeds) return;
       detail::seeds_in_order::finished one;
-      one.first = run_seed(of, options_of(seed));
+      one.first = run_seed(subject, options_of(seed));
       one.rerun = random_stream::of(seed, "run twice").chance(options.run_twice);
       if (one.rerun) {
-        const run_result again = run_seed(of, options_of(seed));
+        const run_result again = run_seed(subject, options_of(seed));
         one.different = again.trace_hash != one.first.trace_hash || again.failure != one.first.failure;
       }
       if (!results.take(std::move(one))) stop = true;
@@ -313,7 +313,7 @@ LOCKSTEP_SIM_DECL exploration explore(const scenario& of, const explore_options&
   if (results.failed) {
     shrink_limits limits = options.limits;
     if (!options.shrink) limits.runs = 0;
-    all.failure = shrink(of, options_of(*all.first_failing_seed), *results.failed, limits);
+    all.failure = shrink(subject, options_of(*all.first_failing_seed), *results.failed, limits);
   }
   return all;
 }
@@ -330,7 +330,7 @@ LOCKSTEP_SIM_DECL fault_set families_of(const shrunk_failure& failure) {
 
 namespace detail {
 
-/// Whether a fault of this family lasts until it is healed or its node restarts.
+/// Whether a fault of this family lasts until it is undone or its node restarts.
 LOCKSTEP_SIM_DECL bool has_duration(fault_family family) noexcept {
   switch (family) {
     case fault_family::reset:

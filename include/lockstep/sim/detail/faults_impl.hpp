@@ -7,13 +7,13 @@
 
 namespace lockstep::sim {
 
-LOCKSTEP_SIM_DECL std::vector<fault_event> draw_fault_plan(const world& in, std::size_t nodes,
+LOCKSTEP_SIM_DECL std::vector<fault_event> draw_fault_plan(const world& owner, std::size_t nodes,
                                                            const fault_plan_options& options) {
   std::vector<fault_event> plan;
   std::uint32_t number = 0;
   for (std::size_t i = 0; i < fault_families; ++i) {
     const auto family = static_cast<fault_family>(i);
-    random_stream random = in.random("faults/" + std::string(to_string(family)));
+    random_stream random = owner.random("faults/" + std::string(to_string(family)));
     const bool on = random.chance(0.6);
     // Most seeds see a fault of a family a few times, some very often.
     const double a_minute = 2.0 * std::pow(2.0, static_cast<double>(random.below(6))) * options.often;

@@ -139,11 +139,11 @@ std::vector<node*> service_life<Service>::machines() const {
 }
 
 template <class Service>
-void service_life<Service>::transfer(node_id to, bool forces) {
+void service_life<Service>::transfer(node_id successor, bool forces) {
   byte_buffer arguments;
-  field_writer(arguments).number(to);
+  field_writer(arguments).number(successor);
   if (forces) field_writer(arguments).number(std::uint8_t{1});
-  insist("a transfer", [&](env& on) { return ask(on, address_of(to), replicated::transfer_method, arguments); });
+  insist("a transfer", [&](env& on) { return ask(on, address_of(successor), replicated::transfer_method, arguments); });
 }
 
 template <class Service>

@@ -35,15 +35,15 @@ LOCKSTEP_SIM_DECL void network::rejoin(const machine& target) {
   }
 }
 
-LOCKSTEP_SIM_DECL std::int64_t network::arrival(const machine& from, const machine& to) {
-  const path_state& on = path(from, to);
-  duration takes = &from == &to ? options.latency / 10 : options.latency;
+LOCKSTEP_SIM_DECL std::int64_t network::arrival(const machine& sender, const machine& receiver) {
+  const path_state& on = path(sender, receiver);
+  duration takes = &sender == &receiver ? options.latency / 10 : options.latency;
   takes += duration(static_cast<std::int64_t>(random_.below(static_cast<std::uint64_t>(options.jitter.count()) + 1)));
   return (in_.elapsed() + takes + on.extra).count();
 }
 
-LOCKSTEP_SIM_DECL std::uint64_t network::rate(const machine& from, const machine& to) const {
-  const std::uint64_t limited = path(from, to).bytes_per_second;
+LOCKSTEP_SIM_DECL std::uint64_t network::rate(const machine& sender, const machine& receiver) const {
+  const std::uint64_t limited = path(sender, receiver).bytes_per_second;
   return limited != 0 ? limited : options.bytes_per_second;
 }
 
@@ -53,9 +53,10 @@ LOCKSTEP_SIM_DECL std::size_t network::part_of(std::size_t most) {
   return static_cast<std::size_t>(1 + random_.below(bound));
 }
 
-LOCKSTEP_SIM_DECL network::damage network::drawn_damage(const machine& from, const machine& to, std::uint64_t count) {
+LOCKSTEP_SIM_DECL network::damage network::drawn_damage(const machine& sender, const machine& receiver,
+                                                        std::uint64_t count) {
   damage drawn;
-  const double how_often = path(from, to).corrupted;
+  const double how_often = path(sender, receiver).corrupted;
   if (how_often <= 0 || !damage_.chance(how_often)) return drawn;
   ++bytes_corrupted_;
   // Half of the time, hit the first 8 bytes: they often hold a length, which programs tend to trust.
@@ -64,11 +65,11 @@ LOCKSTEP_SIM_DECL network::damage network::drawn_damage(const machine& from, con
   return drawn;
 }
 
-LOCKSTEP_SIM_DECL void network::unblock(const machine& from, const machine& to) {
-  assert(path(from, to).blocked > 0);
-  if (--path(from, to).blocked != 0) return;
+LOCKSTEP_SIM_DECL void network::unblock(const machine& sender, const machine& receiver) {
+  assert(path(sender, receiver).blocked > 0);
+  if (--path(sender, receiver).blocked != 0) return;
   const std::vector<std::shared_ptr<detail::connection>> all = connections_;
-  for (const auto& each : all) each->heal(from, to);
+  for (const auto& each : all) each->heal(sender, receiver);
 }
 
 LOCKSTEP_SIM_DECL std::size_t network::reset(const machine& a, const machine& b) {
@@ -82,17 +83,17 @@ LOCKSTEP_SIM_DECL std::size_t network::reset(const machine& a, const machine& b)
   return found;
 }
 
-LOCKSTEP_SIM_DECL machine* network::resolve(const machine& from, const std::string& host) {
+LOCKSTEP_SIM_DECL machine* network::resolve(const machine& sender, const std::string& host) {
   const bool itself = host == "localhost" || host == "127.0.0.1" || host == "::1" || host == "0.0.0.0" || host == "::";
   for (machine* const each : machines_) {
-    if (itself ? each == &from : host == each->name || host == each->ip()) return each;
+    if (itself ? each == &sender : host == each->name || host == each->ip()) return each;
   }
   return nullptr;
 }
 
-LOCKSTEP_SIM_DECL detail::listener* network::listening(const machine& at, const address& where) {
+LOCKSTEP_SIM_DECL detail::listener* network::listening(const machine& host, const address& endpoint) {
   for (detail::listener* const each : listeners_) {
-    if (each->at == &at && each->where.port == where.port && each->where.path == where.path) return each;
+    if (each->at == &host && each->where.port == endpoint.port && each->where.path == endpoint.path) return each;
   }
   return nullptr;
 }
@@ -111,21 +112,21 @@ LOCKSTEP_SIM_DECL void network::listen(detail::listener& added, error_code& ec) 
   listeners_.push_back(&added);
 }
 
-LOCKSTEP_SIM_DECL std::uint16_t network::free_port(const machine& at) {
+LOCKSTEP_SIM_DECL std::uint16_t network::free_port(const machine& host) {
   for (;;) {
     if (++next_port_ == 0) next_port_ = 40000;
-    if (!listening(at, address("0.0.0.0", next_port_))) return next_port_;
+    if (!listening(host, address("0.0.0.0", next_port_))) return next_port_;
   }
 }
 
-LOCKSTEP_SIM_DECL bool network::descriptors_left(const process& of, std::size_t count) const {
-  if (of.descriptor_limit == SIZE_MAX) return true;
-  std::size_t open = of.open_files();
-  for (const detail::listener* const each : listeners_) open += each->owner == &of ? 1 : 0;
+LOCKSTEP_SIM_DECL bool network::descriptors_left(const process& owner, std::size_t count) const {
+  if (owner.descriptor_limit == SIZE_MAX) return true;
+  std::size_t open = owner.open_files();
+  for (const detail::listener* const each : listeners_) open += each->owner == &owner ? 1 : 0;
   for (const auto& each : connections_) {
-    for (const unsigned side : {0u, 1u}) open += each->at(side).owner == &of ? 1 : 0;
+    for (const unsigned side : {0u, 1u}) open += each->at(side).owner == &owner ? 1 : 0;
   }
-  return open + count <= of.descriptor_limit;
+  return open + count <= owner.descriptor_limit;
 }
 
 LOCKSTEP_SIM_DECL void network::ended(const detail::connection* gone) {
@@ -163,9 +164,10 @@ LOCKSTEP_SIM_DECL void stream::close() {
   if (on_) on_->close(side_);
 }
 
-LOCKSTEP_SIM_DECL acceptor::acceptor(network& on, process& owner, machine& at, const address& where, error_code& ec)
-    : on_(&on), listener_(std::make_shared<detail::listener>(owner, at, where)) {
-  on.listen(*listener_, ec);
+LOCKSTEP_SIM_DECL acceptor::acceptor(network& net, process& owner, machine& host, const address& endpoint,
+                                     error_code& ec)
+    : on_(&net), listener_(std::make_shared<detail::listener>(owner, host, endpoint)) {
+  net.listen(*listener_, ec);
   if (ec) listener_ = nullptr;
 }
 
@@ -192,8 +194,8 @@ LOCKSTEP_SIM_DECL void acceptor::close() {
   if (!listener_->owner->dead()) listener_->arrived.notify_all(asio::error::operation_aborted);
 }
 
-LOCKSTEP_SIM_DECL network::network(world& in)
-    : in_(in), random_(in.random("network")), damage_(in.random("corruption")) {}
+LOCKSTEP_SIM_DECL network::network(world& owner)
+    : in_(owner), random_(owner.random("network")), damage_(owner.random("corruption")) {}
 
 LOCKSTEP_SIM_DECL void network::unlisten(detail::listener& gone) { std::erase(listeners_, &gone); }
 

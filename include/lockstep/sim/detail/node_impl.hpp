@@ -6,7 +6,7 @@
 
 namespace lockstep::sim {
 
-LOCKSTEP_SIM_DECL node::node(world& in, std::string its_name) : in_(in) { name = std::move(its_name); }
+LOCKSTEP_SIM_DECL node::node(world& owner, std::string its_name) : in_(owner) { name = std::move(its_name); }
 LOCKSTEP_SIM_DECL node::~node() { kill_process(); }
 
 LOCKSTEP_SIM_DECL node::sync_times node::next_sync() {
@@ -150,7 +150,7 @@ LOCKSTEP_SIM_DECL asio::execution::blocking_t process::executor_type::query(
   return asio::execution::blocking.never;
 }
 
-LOCKSTEP_SIM_DECL process::process(world& in) : in_(in) { number = in.next_owner_id(); }
+LOCKSTEP_SIM_DECL process::process(world& owner) : in_(owner) { number = owner.next_owner_id(); }
 
 LOCKSTEP_SIM_DECL process::~process() { die(); }
 

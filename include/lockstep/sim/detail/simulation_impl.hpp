@@ -18,9 +18,9 @@ LOCKSTEP_SIM_DECL node& simulation::add(std::string name, node::program runs) {
   return added;
 }
 
-LOCKSTEP_SIM_DECL void simulation::run(node& on, node::program runs) {
-  on.on_end = [this](node& ended) { program_ended(ended); };
-  on.start(std::move(runs));
+LOCKSTEP_SIM_DECL void simulation::run(node& host, node::program runs) {
+  host.on_end = [this](node& ended) { program_ended(ended); };
+  host.start(std::move(runs));
 }
 
 LOCKSTEP_SIM_DECL void simulation::allow_damage(std::vector<const node*> nodes, std::size_t most) {

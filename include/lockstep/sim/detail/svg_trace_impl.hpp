@@ -428,9 +428,9 @@ class svg_trace {
 
 }  // namespace detail
 
-LOCKSTEP_SIM_DECL void write_svg_trace(std::ostream& to, std::span<const timeline_entry> timeline,
+LOCKSTEP_SIM_DECL void write_svg_trace(std::ostream& output, std::span<const timeline_entry> timeline,
                                        std::span<const std::string> nodes, const svg_trace_options& options) {
-  detail::svg_trace(to, timeline, nodes, options).write();
+  detail::svg_trace(output, timeline, nodes, options).write();
 }
 
 }  // namespace lockstep::sim

@@ -6,7 +6,7 @@
 
 namespace lockstep::sim {
 
-LOCKSTEP_SIM_DECL void write_text_trace(std::ostream& to, std::span<const timeline_entry> timeline,
+LOCKSTEP_SIM_DECL void write_text_trace(std::ostream& output, std::span<const timeline_entry> timeline,
                                         const text_trace_options& options) {
   std::vector<const timeline_entry*> sorted = detail::in_order_of_time(timeline);
   if (!options.messages) std::erase_if(sorted, [](const timeline_entry* each) { return each->kind == "message"; });
@@ -20,7 +20,7 @@ LOCKSTEP_SIM_DECL void write_text_trace(std::ostream& to, std::span<const timeli
     } else {
       left_out = detail::drop_before_last(sorted, options.most_lines);
     }
-    to << "(" << left_out << " earlier lines are left out)\n";
+    output << "(" << left_out << " earlier lines are left out)\n";
   }
   std::size_t times = 0, names = 0;
   for (const timeline_entry* const each : sorted) {
@@ -29,20 +29,20 @@ LOCKSTEP_SIM_DECL void write_text_trace(std::ostream& to, std::span<const timeli
   }
   for (const timeline_entry* const each : sorted) {
     const std::string time = detail::trace_time(each->at);
-    to << std::string(times - time.size(), ' ') << time << "  " << each->node
-       << std::string(names - each->node.size() + 2, ' ') << detail::trace_sentence(*each) << "\n";
+    output << std::string(times - time.size(), ' ') << time << "  " << each->node
+           << std::string(names - each->node.size() + 2, ' ') << detail::trace_sentence(*each) << "\n";
   }
 }
 
-LOCKSTEP_SIM_DECL void write_json_trace(std::ostream& to, std::span<const timeline_entry> timeline) {
+LOCKSTEP_SIM_DECL void write_json_trace(std::ostream& output, std::span<const timeline_entry> timeline) {
   using detail::json_escaped;
   for (const timeline_entry* const each : detail::in_order_of_time(timeline)) {
-    to << "{\"at_ns\":" << each->at.count() << ",\"node\":\"" << json_escaped(each->node) << "\",\"kind\":\""
-       << json_escaped(each->kind) << "\",\"text\":\"" << json_escaped(each->text) << "\"";
+    output << "{\"at_ns\":" << each->at.count() << ",\"node\":\"" << json_escaped(each->node) << "\",\"kind\":\""
+           << json_escaped(each->kind) << "\",\"text\":\"" << json_escaped(each->text) << "\"";
     if (each->kind == "message") {
-      to << ",\"to\":\"" << json_escaped(each->to) << "\",\"until_ns\":" << each->until.count();
+      output << ",\"to\":\"" << json_escaped(each->to) << "\",\"until_ns\":" << each->until.count();
     }
-    to << "}\n";
+    output << "}\n";
   }
 }
 

@@ -27,9 +27,9 @@ LOCKSTEP_SIM_DECL bool world::run_next() {
   return true;
 }
 
-LOCKSTEP_SIM_DECL void world::run_for(duration by) {
+LOCKSTEP_SIM_DECL void world::run_for(duration time) {
   const detail::run_scope inside(*this);
-  const std::int64_t end = now_ + by.count();
+  const std::int64_t end = now_ + time.count();
   while (is_due_by(end)) run_next();
   advance(end);
 }

@@ -6,12 +6,13 @@
 
 namespace lockstep::sim::check {
 
-LOCKSTEP_SIM_DECL violation convergence::holds(node_id node, const position& at, moment when,
+LOCKSTEP_SIM_DECL violation convergence::holds(node_id node, const position& log_position, moment now,
                                                std::optional<std::uint64_t> state) {
-  const auto [found, added] = seen_.try_emplace(place{at.epoch, at.index}, sighting{at.chain, node, when, {}, 0, 0});
+  const auto [found, added] = seen_.try_emplace(place{log_position.epoch, log_position.index},
+                                                sighting{log_position.chain, node, now, {}, 0, 0});
   sighting& first = found->second;
-  if (first.chain != at.chain) {
-    return detail::node(node) + " holds " + detail::text(at) + " at time " + detail::text(when) + ", but " +
+  if (first.chain != log_position.chain) {
+    return detail::node(node) + " holds " + detail::text(log_position) + " at time " + detail::text(now) + ", but " +
            detail::node(first.node) + " held chain " + detail::hex(first.chain) + " there at time " +
            detail::text(first.when);
   }
@@ -19,17 +20,18 @@ LOCKSTEP_SIM_DECL violation convergence::holds(node_id node, const position& at,
   if (!first.state) {
     first.state = state;
     first.state_node = node;
-    first.state_when = when;
+    first.state_when = now;
   } else if (*first.state != *state) {
-    return detail::node(node) + " has state " + detail::hex(*state) + " after " + detail::text(at) + " at time " +
-           detail::text(when) + ", but " + detail::node(first.state_node) + " had state " + detail::hex(*first.state) +
-           " there at time " + detail::text(first.state_when);
+    return detail::node(node) + " has state " + detail::hex(*state) + " after " + detail::text(log_position) +
+           " at time " + detail::text(now) + ", but " + detail::node(first.state_node) + " had state " +
+           detail::hex(*first.state) + " there at time " + detail::text(first.state_when);
   }
   return std::nullopt;
 }
 
-LOCKSTEP_SIM_DECL void convergence::ends(node_id node, const position& at, std::optional<std::uint64_t> state) {
-  ends_[node] = {at, state};
+LOCKSTEP_SIM_DECL void convergence::ends(node_id node, const position& log_position,
+                                         std::optional<std::uint64_t> state) {
+  ends_[node] = {log_position, state};
 }
 
 LOCKSTEP_SIM_DECL violation convergence::converged(node_id leader) const {

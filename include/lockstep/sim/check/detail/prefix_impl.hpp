@@ -6,16 +6,16 @@
 
 namespace lockstep::sim::check {
 
-LOCKSTEP_SIM_DECL violation log_history::appended(const position& at, std::uint64_t payload_hash) {
+LOCKSTEP_SIM_DECL violation log_history::appended(const position& place, std::uint64_t payload_hash) {
   const position& previous = last();
-  if (at.index != previous.index + 1) {
-    return broken("appended record " + detail::text(at.index) + " after record " + detail::text(previous.index));
+  if (place.index != previous.index + 1) {
+    return broken("appended record " + detail::text(place.index) + " after record " + detail::text(previous.index));
   }
-  if (at.epoch < previous.epoch) {
-    return broken("appended record " + detail::text(at.index) + " of epoch " + detail::text(at.epoch) +
+  if (place.epoch < previous.epoch) {
+    return broken("appended record " + detail::text(place.index) + " of epoch " + detail::text(place.epoch) +
                   " after one of epoch " + detail::text(previous.epoch));
   }
-  records_.push_back({at, payload_hash});
+  records_.push_back({place, payload_hash});
   return std::nullopt;
 }
 

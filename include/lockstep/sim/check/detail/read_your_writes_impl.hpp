@@ -17,9 +17,9 @@ LOCKSTEP_SIM_DECL violation read_your_writes::committed(std::string_view key, in
 }
 
 LOCKSTEP_SIM_DECL violation read_your_writes::read(std::uint64_t session, std::string_view key, index_t min_index,
-                                                   index_t served_index, value_id value, moment when) {
+                                                   index_t served_index, value_id value, moment now) {
   known& here = sessions_[session];
-  const answer next{session, &entry_of(key), min_index, served_index, value, when};
+  const answer next{session, &entry_of(key), min_index, served_index, value, now};
   const auto must_hold = [&](index_t least, const std::string& why) -> violation {
     if (served_index == 0 || served_index >= least) return std::nullopt;
     return describe(next) + ", but " + why + " index " + detail::text(least);

@@ -6,13 +6,13 @@
 
 namespace lockstep::sim::check {
 
-LOCKSTEP_SIM_DECL violation total_order::sent(node_id sender, std::uint64_t number, std::uint64_t hash, moment when) {
+LOCKSTEP_SIM_DECL violation total_order::sent(node_id sender, std::uint64_t number, std::uint64_t hash, moment now) {
   std::vector<message>& all = senders_[sender].messages;
   if (!all.empty() && number <= all.back().number) {
-    return "misuse: " + name(sender, number) + " was sent at time " + detail::text(when) + " after message " +
+    return "misuse: " + name(sender, number) + " was sent at time " + detail::text(now) + " after message " +
            detail::text(all.back().number);
   }
-  all.push_back({number, hash, when, 0, false});
+  all.push_back({number, hash, now, 0, false});
   return std::nullopt;
 }
 
@@ -20,16 +20,16 @@ LOCKSTEP_SIM_DECL void total_order::given_up(node_id sender, std::uint64_t numbe
   if (message* const found = find(sender, number)) found->may_be_lost = true;
 }
 
-LOCKSTEP_SIM_DECL violation total_order::delivered(node_id node, sequence at, node_id sender, std::uint64_t number,
-                                                   std::uint64_t hash, moment when) {
+LOCKSTEP_SIM_DECL violation total_order::delivered(node_id node, sequence sequence_number, node_id sender,
+                                                   std::uint64_t number, std::uint64_t hash, moment now) {
   member& here = nodes_[node];
   const auto what = [&] {
-    return detail::node(node) + " delivered " + name(sender, number) + " as sequence " + detail::text(at) +
-           " at time " + detail::text(when);
+    return detail::node(node) + " delivered " + name(sender, number) + " as sequence " + detail::text(sequence_number) +
+           " at time " + detail::text(now);
   };
   if (here.down) return "integrity: " + what() + " while it was down";
-  if (at < here.next) return "integrity: " + what() + ", which it had delivered already";
-  if (at > here.next) return "gap: " + what() + ", but sequence " + detail::text(here.next) + " was next";
+  if (sequence_number < here.next) return "integrity: " + what() + ", which it had delivered already";
+  if (sequence_number > here.next) return "gap: " + what() + ", but sequence " + detail::text(here.next) + " was next";
 
   message* const found = find(sender, number);
   if (!found) return "integrity: " + what() + ", but it was never sent";
@@ -37,7 +37,7 @@ LOCKSTEP_SIM_DECL violation total_order::delivered(node_id node, sequence at, no
     return "integrity: " + what() + " with hash " + detail::hex(hash) + ", but it was sent with hash " +
            detail::hex(found->hash);
   }
-  if (const auto taken = order_.find(at); taken != order_.end()) {
+  if (const auto taken = order_.find(sequence_number); taken != order_.end()) {
     const place& known = taken->second;
     if (known.sender != sender || known.number != number) {
       return "total order: " + what() + ", but " + detail::node(known.node) + " delivered " +
@@ -47,8 +47,8 @@ LOCKSTEP_SIM_DECL violation total_order::delivered(node_id node, sequence at, no
     if (found->at != 0) {
       return "integrity: " + what() + ", but it is sequence " + detail::text(found->at) + " already";
     }
-    if (violation passed = take_place(sender, *found, at)) return "FIFO: " + what() + *passed;
-    order_.emplace_hint(order_.end(), at, place{sender, number, node, when});
+    if (violation passed = take_place(sender, *found, sequence_number)) return "FIFO: " + what() + *passed;
+    order_.emplace_hint(order_.end(), sequence_number, place{sender, number, node, now});
   }
   ++here.next;
   return std::nullopt;
@@ -71,13 +71,13 @@ LOCKSTEP_SIM_DECL violation total_order::restarted(node_id node, sequence durabl
   return std::nullopt;
 }
 
-LOCKSTEP_SIM_DECL violation total_order::installed(node_id node, sequence through) {
-  if (!order_.empty() && through > order_.rbegin()->first) {
-    return "integrity: " + detail::node(node) + " installed a state up to sequence " + detail::text(through) +
+LOCKSTEP_SIM_DECL violation total_order::installed(node_id node, sequence last_sequence) {
+  if (!order_.empty() && last_sequence > order_.rbegin()->first) {
+    return "integrity: " + detail::node(node) + " installed a state up to sequence " + detail::text(last_sequence) +
            ", but no node delivered more than " + detail::text(order_.rbegin()->first);
   }
   member& here = nodes_[node];
-  here.next = std::max(here.next, through + 1);
+  here.next = std::max(here.next, last_sequence + 1);
   return std::nullopt;
 }
 
@@ -126,6 +126,8 @@ LOCKSTEP_SIM_DECL violation total_order::take_place(node_id sender, message& tak
   return std::nullopt;
 }
 
-LOCKSTEP_SIM_DECL void total_order::joined(node_id node, sequence from) { nodes_[node].next = from; }
+LOCKSTEP_SIM_DECL void total_order::joined(node_id node, sequence first_sequence) {
+  nodes_[node].next = first_sequence;
+}
 
 }  // namespace lockstep::sim::check
