@@ -1,8 +1,33 @@
 <doxygenlayout version="1.0">
-  <!-- A header's page starts with its contract. All other pages keep Doxygen's default layout. -->
+  <!-- The page of a class or header starts with its description. All other pages keep Doxygen's default layout. -->
+  <class>
+    <includes visible="yes"/>
+    <inheritancegraph visible="yes"/>
+    <detaileddescription title="Description"/>
+    <memberdecl>
+      <nestedclasses visible="yes"/>
+      <publictypes/>
+      <publicstaticmethods/>
+      <publicmethods/>
+      <publicattributes/>
+      <publicstaticattributes/>
+      <protectedtypes/>
+      <protectedmethods/>
+      <protectedattributes/>
+      <friends/>
+      <membergroups visible="yes"/>
+    </memberdecl>
+    <memberdef>
+      <typedefs/>
+      <enums/>
+      <constructors/>
+      <functions/>
+      <related/>
+      <variables/>
+    </memberdef>
+  </class>
   <file>
-    <detaileddescription title="Contract"/>
-    <sourcelink visible="yes"/>
+    <detaileddescription title="Description"/>
     <memberdecl>
       <classes visible="yes"/>
       <concepts visible="yes"/>

@@ -4,7 +4,8 @@
 usage: check_reference.py XML_FOLDER PAGE...    (in the repository's root, after Doxygen)
 
 - Each public class, concept and function has a description, in the headers that a PAGE names and in those that a named
-  umbrella includes. Destructors, comparison operators, and deleted or defaulted members need none.
+  umbrella includes. Destructors, comparison operators, deleted or defaulted members, and constructors of the form
+  `name() {}` need none.
 - No description refers to the top of its file, which is another page of the reference.
 - No parameter of a declaration that the reference shows has one of the names in NOT_NOUNS.
 """
@@ -59,15 +60,23 @@ def declarations(folder: Path) -> Iterator[Element]:
                     yield member
 
 
+def place_of(declaration: Element) -> tuple[Path, int]:
+    location = declaration.findall("location")[0].attrib
+    return INCLUDE / location["file"], int(location["line"])
+
+
 def needs_description(declaration: Element) -> bool:
     if declaration.tag == "compounddef":
         return True
+    header, line = place_of(declaration)
+    source = header.read_text(encoding="utf-8").split("\n")[line - 1]
     arguments = declaration.findtext("argsstring", "")
     return (
         declaration.get("kind") in ("function", "friend")
         and declaration.get("prot") == "public"
         and arguments.startswith("(")
         and not re.search(r"= ?(delete|default)$", arguments)
+        and not re.match(r" *\w+\(\)( noexcept)? \{\}", source)
         and not NEEDS_NO_DESCRIPTION.fullmatch(declaration.findtext("name", ""))
     )
 
@@ -91,11 +100,10 @@ def main() -> int:
     seen: set[Path] = set()
     found: set[tuple[Path, int, str]] = set()
     for declaration in declarations(Path(sys.argv[1])):
-        location = declaration.findall("location")[0].attrib
-        header = INCLUDE / location["file"]
+        header, line = place_of(declaration)
         seen.add(header)
         name = declaration.findtext("compoundname") or declaration.findtext("name")
-        found |= {(header, int(location["line"]), f"{name} {fault}") for fault in faults(declaration, header in named)}
+        found |= {(header, line, f"{name} {fault}") for fault in faults(declaration, header in named)}
     if not seen & named:
         sys.exit(f"{sys.argv[1]} has no declaration of a header that the pages name")
     for header, line, fault in sorted(found):
