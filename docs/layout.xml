@@ -28,6 +28,7 @@
   </class>
   <file>
     <detaileddescription title="Description"/>
+    <includes visible="yes"/>
     <memberdecl>
       <classes visible="yes"/>
       <concepts visible="yes"/>

@@ -14,6 +14,7 @@
 
 namespace lockstep {
 
+/// An endpoint to connect to or listen on.
 /// `HOST:PORT`, `[V6]:PORT` or `unix:PATH`. The host may be a name, which the environment resolves.
 struct address {
   std::string host;        ///< empty for a Unix-domain socket

@@ -186,6 +186,7 @@ struct progress_message {
   static std::optional<progress_message> decode(bytes_view bytes) noexcept;
 };
 
+/// Tells a follower where the source's log ends, so that it can measure its lag.
 /// Its frame id is the source's heartbeat interval in whole seconds. Earlier releases send 0.
 struct heartbeat_message {
   position last;               ///< the source's last record that followers can have

@@ -13,6 +13,7 @@
 
 namespace lockstep::real {
 
+/// Threads that each run an io_context with a real::env, for blocks that use several cores.
 /// Close the blocks that use these environments before the destructor, which stops and joins the threads.
 class env_threads {
  public:

@@ -80,6 +80,7 @@ class mapping {
   bytes_view bytes_;
 };
 
+/// An open POSIX file, whose syncs can run on a disk thread.
 /// See environment_file. Thread safety: none, though a mapping of it may be read anywhere.
 class file {
  public:

@@ -9,6 +9,7 @@
 
 namespace lockstep {
 
+/// The free disk space and the certificate's expiry, for a server's metrics.
 /// Plain data. A field is empty if the environment cannot tell, or has no certificate.
 struct vitals {
   std::optional<std::uint64_t> free_bytes;

@@ -6,6 +6,7 @@
 
 namespace lockstep {
 
+/// Reads a log in order, and waits for new records.
 /// Reads recent records from memory and older ones from mapped segments, without copying. It verifies the latter.
 /// A log may have any number of cursors, and must outlive them. A cursor does not delay compaction.
 /// Thread safety: none.

@@ -8,6 +8,7 @@
 
 namespace lockstep {
 
+/// Sets how often a scrubber rereads its log, and how it reports damage.
 /// All callbacks are optional, and run on the environment's executor.
 struct scrub_options {
   scrub_options() {}  // not an aggregate: see the compiler notes in CONTRIBUTING.md

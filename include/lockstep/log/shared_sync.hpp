@@ -10,6 +10,7 @@
 
 namespace lockstep {
 
+/// What a log asks of a journal that it shares with other logs. basic_journal implements it.
 /// A log makes one call at a time, from its own executor. The arguments stay valid until the call completes.
 /// Cancellation: not honoured.
 class shared_sync {

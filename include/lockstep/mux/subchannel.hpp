@@ -24,7 +24,8 @@ struct sender_queue {
   /// Waiting senders resume on `executor`.
   explicit sender_queue(const asio::any_io_executor& executor) : changed(executor) {}
 
-  /// Shares the queue, because a simulated crash destroys frames and channels in any order.
+  /// One sender's place in the queue.
+  /// It shares the queue, because a simulated crash destroys frames and channels in any order.
   class place {
    public:
     /// Joins the end of the queue. The destructor leaves it, and wakes the other senders.

@@ -11,6 +11,7 @@
 
 namespace lockstep::sim {
 
+/// Seeded random numbers that are the same with every compiler and standard library.
 /// Draws by splitmix64.
 class random_stream {
  public:
