@@ -119,8 +119,8 @@ int run(Work&& work) {
 /// }
 /// @endcode
 ///
-/// If any of the program's files includes lockstep/tls.hpp, the flags --tls-cert, --tls-key and --tls-ca encrypt its
-/// connections and are removed from `given`. They default to the variables LOCKSTEP_TLS_CERT, LOCKSTEP_TLS_KEY and
+/// If any of the program's files includes lockstep/tls.hpp, the flags `--tls-cert`, `--tls-key` and `--tls-ca` encrypt
+/// its connections and are removed from `given`. They default to the variables LOCKSTEP_TLS_CERT, LOCKSTEP_TLS_KEY and
 /// LOCKSTEP_TLS_CA. Other programs reject the flags, because they cannot encrypt.
 template <class Work>
 int run(int argc, const char* const* argv, Work&& work) {

@@ -31,8 +31,8 @@ namespace lockstep::tls {
 /// real::env env(io.get_executor(), options);    // or run(options, work)
 /// @endcode
 ///
-/// In a program that includes this header in any of its files, run(argc, argv, work) takes --tls-cert, --tls-key and
-/// --tls-ca by itself (lockstep/run.hpp).
+/// In a program that includes this header in any of its files, run(argc, argv, work) takes `--tls-cert`, `--tls-key`
+/// and `--tls-ca` by itself (lockstep/run.hpp).
 ///
 /// Both sides present a certificate signed by the same authority (TLS 1.3); a peer without one is refused. A member's
 /// certificate names its node: node 2 has "node-2" as its common name or as a DNS name. A peer that claims another
