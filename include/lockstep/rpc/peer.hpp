@@ -37,8 +37,7 @@ class basic_rpc_stream {
   /// Returns the next item, which is valid until the next call. Returns nothing once the stream has ended; status()
   /// then gives the reason. Reading grants the server credit for more items.
   /// @param idle_timeout  the stream ends with timed_out if no item arrives for this long; 0: no limit. Only the time
-  /// spent
-  ///   in this call counts, and not while a long frame arrives, which may be the item or be ahead of it.
+  ///   spent in this call counts, and not while a long frame arrives, which may be the item or be ahead of it.
   /// Cancellation: no item is lost.
   awaitable<std::optional<bytes_view>> next(duration idle_timeout = duration(0));
 
