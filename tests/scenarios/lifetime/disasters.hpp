@@ -1,4 +1,4 @@
-// The procedures of `lifetime` that found the group anew: from a backup, or from one survivor. See docs/raft.md.
+// The procedures of `lifetime` that found the group anew: from a backup or a survivor. See docs/raft-operations.md.
 #pragma once
 
 #include "members.hpp"

@@ -1,4 +1,4 @@
-// The procedures of `lifetime` that change the members, their disks or their addresses. See docs/raft.md.
+// The procedures of `lifetime` that change the members, their disks or addresses. See docs/raft-operations.md.
 #pragma once
 
 #include "site.hpp"

@@ -1,4 +1,4 @@
-// raft_search: visits every state of three Raft cores within a bound. docs/raft.md says what that covers.
+// raft_search: visits every state of three Raft cores within a bound. docs/raft-internals.md has the details.
 #include "search.hpp"
 
 #include "lockstep/mutant.hpp"
