@@ -48,26 +48,37 @@ awaitable<void> talk(real::env& env, stop_signal& signal, client_options options
 int main(int argc, char** argv) {
   tui_options options;
   program p("chat_client_tui", "Sends and receives chat messages.",
-            {{"at a terminal", "chat_client_tui --host 127.0.0.1 --port 5001 --client-id 101"},
-             {"from a script", "echo 'Backup is done' | chat_client_tui --port 5002"}},
+            {{"at a terminal", "chat_client_tui --endpoints 127.0.0.1:5001 --client-id 101"},
+             {"from a script", "echo 'Backup is done' | chat_client_tui --endpoints 127.0.0.1:5002"}},
             [&] {
               use_utf8();
-              options.client.nodes = {address(options.host, options.port)};
+              if (options.client.nodes.empty()) options.client.nodes = {address(options.host, options.port)};
               options.client.nodes.insert(options.client.nodes.end(), options.others.begin(), options.others.end());
               exit_code code = exit_code::ok;
               run_to_end([&](real::env& env, stop_signal& signal) { return talk(env, signal, options.client, code); });
               return code;
             });
+  p.describe_exit_codes(
+      {{exit_code::unreachable, "cannot connect, a message was not delivered, or an input line was invalid"},
+       {exit_code::outcome_unknown, "timed out: a message may or may not have been delivered"},
+       {exit_code::negative, unused_code},
+       {exit_code::address_in_use, unused_code},
+       {exit_code::data_dir_locked, unused_code},
+       {exit_code::corruption, unused_code}});
   examples::add_tls_flags(p);
-  examples::add_option(p.root(), "--host", options.host, "A node of the chat")->capture_default_str();
-  add_port(p.root(), "--port", options.port, "Its port");
-  add_parsed(p.root(), "--nodes", options.others, parse_addresses, "HOST:PORT[,...]",
-             "More nodes to try if the first is unreachable; once connected, the client learns the others");
+  CLI::Option* const endpoints =
+      add_endpoints(p.root(), options.client.nodes, "Nodes to try; once connected, the client learns the others");
+  examples::add_option(p.root(), "--host", options.host, "The first node to try")
+      ->capture_default_str()
+      ->excludes(endpoints);
+  add_port(p.root(), "--port", options.port, "Its port")->excludes(endpoints);
+  add_parsed(p.root(), "--nodes", options.others, parse_addresses, "HOST:PORT[,...]", "More nodes to try after those");
   add_parsed(p.root(), "--client-id", options.client.id, parse_count, "NUMBER", "The name that others see")
       ->default_str(std::to_string(options.client.id));
   add_parsed(p.root(), "--history", options.client.history, parse_count, "NUMBER",
              "How many earlier messages to show first")
       ->default_str("0");
-  add_duration(p.root(), "--patience", options.client.patience, "How long to wait for a node to accept a message");
+  add_duration(p.root(), "--timeout,--patience", options.client.patience,
+               "How long to wait for a node to accept a message");
   return p.run(argc, argv);
 }

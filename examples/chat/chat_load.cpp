@@ -99,10 +99,10 @@ int main(int argc, char** argv) {
   options.id = 10'000 + std::random_device()() % 990'000;
   output_format format = output_format::text;
   program p("chat_load", "Sends many messages, and checks that all nodes have them in the same order.",
-            {{"100 messages a second", "chat_load --nodes 127.0.0.1:5001,127.0.0.1:5002 --rate 100 --count 100"},
-             {"as fast as possible", "chat_load --nodes 127.0.0.1:5001 --clients 16 --count 100000 --size 100"}},
+            {{"100 messages a second", "chat_load --endpoints 127.0.0.1:5001,127.0.0.1:5002 --rate 100 --count 100"},
+             {"as fast as possible", "chat_load --endpoints 127.0.0.1:5001 --clients 16 --count 100000 --size 100"}},
             [&] {
-              if (options.nodes.empty()) throw usage_error("--nodes is required");
+              if (options.nodes.empty()) throw usage_error("--endpoints is required");
               if (options.bytes > max_text_bytes) {
                 throw usage_error(fmt::format("--size: a message has at most {} bytes", max_text_bytes));
               }
@@ -112,10 +112,13 @@ int main(int argc, char** argv) {
               });
               return code;
             });
+  p.describe_exit_codes({{exit_code::negative, "not every node has delivered every message once and in the same order"},
+                         {exit_code::address_in_use, unused_code},
+                         {exit_code::data_dir_locked, unused_code},
+                         {exit_code::corruption, unused_code}});
   examples::add_tls_flags(p);
   const CLI::Range at_least_one(std::uint64_t{1}, std::uint64_t{100'000'000});
-  add_parsed(p.root(), "--nodes", options.nodes, parse_addresses, "HOST:PORT[,...]",
-             "Nodes to talk to in turn, and to check");
+  add_endpoints(p.root(), options.nodes, "Nodes to talk to in turn, and to check", "--nodes");
   examples::add_option(p.root(), "--count", options.count, "How many messages")
       ->capture_default_str()
       ->check(at_least_one);
@@ -130,7 +133,7 @@ int main(int argc, char** argv) {
   add_size(p.root(), "--size", options.bytes, "Pad each message to this size (default: no padding)");
   add_parsed(p.root(), "--client-id", options.id, parse_count, "NUMBER",
              "The name that others see; random by default, so that concurrent loads recognize their own messages");
-  add_duration(p.root(), "--patience", options.patience, "How long to wait for a node to accept a message");
+  add_duration(p.root(), "--timeout,--patience", options.patience, "How long to wait for a node to accept a message");
   add_output(p.root(), format);
   return p.run(argc, argv);
 }

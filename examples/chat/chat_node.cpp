@@ -18,6 +18,9 @@ int main(int argc, char** argv) {
              {"the same on Raft", "chat_node --config configs/node1_local.yml --election raft"},
              {"a fourth node, for `chat_node members add`", "chat_node --config node4.yml --election raft --join"}},
             [&] { return run_node(command, p); });
+  p.describe_exit_codes(
+      {{exit_code::negative, "health: the node accepts no messages, as without a leader; members: change refused"},
+       {exit_code::unreachable, "no node answers, or members finds no leader"}});
   add_tls_flags(p);
   add_node_flags(p, command);
   return p.run(argc, argv);

@@ -35,7 +35,7 @@ address local_address(const config& with) {
 }
 
 exit_code run_health(const node_command& command) {
-  if (command.health_of) return ask_health(*command.health_of, command.health_timeout);
+  if (command.health_of != address{}) return ask_health(command.health_of, command.health_timeout);
   return ask_health(local_address(load(command, own_seed::optional)), command.health_timeout);
 }
 
@@ -43,10 +43,12 @@ members::contacts find_members(const node_command& command, const CLI::App& root
   if (root.count("--election") != 0 && command.election != "raft") {
     throw usage_error("members is for --election raft: with bully, the members are the seed_nodes");
   }
-  const config with = load(command, own_seed::optional);
-  members::contacts found{{local_address(with)},
+  members::contacts found{command.endpoints,
                           {cluster_name, question_purpose},
                           "has fixed members: it runs without --election raft, or is of an older version"};
+  if (!found.endpoints.empty()) return found;
+  const config with = load(command, own_seed::optional);
+  found.endpoints.push_back(local_address(with));
   for (const auto& [id, where] : with.seed_nodes) found.endpoints.push_back(where);
   return found;
 }
@@ -69,12 +71,13 @@ void add_node_flags(program& to, node_command& command) {
   CLI::App& health =
       to.add_command(root, "health", "Ask a node whether it accepts messages; a container's health check.",
                      {{"of the node with this file", "chat_node health --config configs/node1_local.yml"},
-                      {"of any node", "chat_node health --addr 127.0.0.1:5001"}},
+                      {"of any node", "chat_node health --endpoints 127.0.0.1:5001"}},
                      [&] { return run_health(command); });
-  add_address(health, "--addr", command.health_of, "The node, if not that of --config");
+  add_one_endpoint(health, command.health_of, "The node, if not that of --config");
   add_duration(health, "--timeout", command.health_timeout, "How long it may take to answer");
   members::add_commands(to, members::placement::below_members, " --config configs/node1_local.yml",
                         [&] { return find_members(command, root); });
+  add_endpoints(*root.get_subcommand("members"), command.endpoints, "Nodes to try, if not those of --config");
 }
 
 }  // namespace lockstep::chat

@@ -12,6 +12,7 @@
 #include <chrono>
 #include <optional>
 #include <string>
+#include <vector>
 
 namespace lockstep::chat {
 
@@ -24,7 +25,8 @@ struct node_command {
   sync_policy sync = sync_policy::always;
   std::optional<std::uint16_t> http;
   replicated::operator_rule operators;
-  std::optional<address> health_of;
+  std::vector<address> endpoints;  ///< for `members`; empty: those of the configuration file
+  address health_of;               ///< empty: the node of the configuration file
   duration health_timeout = std::chrono::seconds(3);
 };
 

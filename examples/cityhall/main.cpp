@@ -79,51 +79,52 @@ void add_replica(program& to, node_command& command) {
 
 void add_client(program& to, client_command& command) {
   CLI::App& client = to.add_command(to.root(), "client", "Ask a leader or a replica.",
-                                    {{"write", "cityhall client --addr 127.0.0.1:7878 put city Nairobi"},
-                                     {"read", "cityhall client --addr 127.0.0.1:7878 get city"}});
-  add_address(client, "--addr", command.addr, "Where to connect");
+                                    {{"write", "cityhall client --endpoints 127.0.0.1:7878 put city Nairobi"},
+                                     {"read", "cityhall client --endpoints 127.0.0.1:7878 get city"}});
+  add_one_endpoint(client, command.addr, "The node to call");
   add_duration(client, "--timeout", command.timeout,
                "How long to wait while nothing arrives, for the connection, the answer, or more of it; 0: for ever");
   add_output(client, command.format);
   add_flag(client, "--raw", command.raw, "Print bytes as they are: get without a newline, scan and watch not escaped");
-  CLI::App& put = to.add_command(client, "put", "Set a key.",
-                                 {{"for example", "cityhall client --addr H:P put city Nairobi"},
-                                  {"the exact bytes of a file", "cityhall client --addr H:P put photo --file city.jpg"},
-                                  {"a value that begins with a dash", "cityhall client --addr H:P put low -- -5.5C"}},
-                                 [&] { return run_client(command, put_method); });
+  CLI::App& put =
+      to.add_command(client, "put", "Set a key.",
+                     {{"for example", "cityhall client --endpoints H:P put city Nairobi"},
+                      {"the exact bytes of a file", "cityhall client --endpoints H:P put photo --file city.jpg"},
+                      {"a value that begins with a dash", "cityhall client --endpoints H:P put low -- -5.5C"}},
+                     [&] { return run_client(command, put_method); });
   add_option(put, "key", command.key)->required();
   value_rules rules;
   rules.most = max_value_bytes;
   add_value(to, put, "value", command.value, rules);
   CLI::App& get =
       to.add_command(client, "get", "Print a key's value.",
-                     {{"for example", "cityhall client --addr H:P get city"},
-                      {"the exact bytes into a file", "cityhall client --addr H:P get photo --file city.jpg"}},
+                     {{"for example", "cityhall client --endpoints H:P get city"},
+                      {"the exact bytes into a file", "cityhall client --endpoints H:P get photo --file city.jpg"}},
                      [&] { return run_client(command, get_method); });
   add_option(get, "key", command.key)->required();
   add_value_file(get, command.file);
   add_parsed(get, "--min-position", command.min_position, parse_position, "POSITION",
              "Wait until the node has applied this write: the output of put, in quotes");
   CLI::App& del =
-      add_question(to, client, "del", "Remove a key.", "cityhall client --addr H:P del city", command, del_method);
+      add_question(to, client, "del", "Remove a key.", "cityhall client --endpoints H:P del city", command, del_method);
   add_option(del, "key", command.key)->required();
   CLI::App& scan = add_question(to, client, "scan", "Print the pairs whose key begins with PREFIX.",
-                                "cityhall client --addr H:P scan user: --limit 10", command, scan_method);
+                                "cityhall client --endpoints H:P scan user: --limit 10", command, scan_method);
   add_option(scan, "prefix", command.key);
   add_option(scan, "--limit", command.limit, "Print at most this many; 0: all");
   CLI::App& watch = add_question(to, client, "watch", "Print changes of keys that begin with PREFIX, from now on.",
-                                 "cityhall client --addr H:P watch user:", command, watch_method);
+                                 "cityhall client --endpoints H:P watch user:", command, watch_method);
   add_option(watch, "prefix", command.key);
-  add_question(to, client, "status", "Show the status of a running node.", "cityhall client --addr H:P status", command,
-               status_method);
+  add_question(to, client, "status", "Show the status of a running node.", "cityhall client --endpoints H:P status",
+               command, status_method);
   CLI::App& promote = add_question(to, client, "promote", "Make this replica the leader; the old one hands over.",
-                                   "cityhall client --addr H:P promote", command, promote_method);
+                                   "cityhall client --endpoints H:P promote", command, promote_method);
   add_flag(promote, "--force", command.forces, "Go on if the leader answers, but its last writes cannot be fetched");
-  CLI::App& bench =
-      to.add_command(client, "bench", load::description,
-                     {{"ten seconds of puts and gets, at the leader", "cityhall client --addr H:P bench"},
-                      {"only puts, for a script", "cityhall client --addr H:P -o json bench --clients 256 --reads 0"}},
-                     [&] { return run_bench(command); });
+  CLI::App& bench = to.add_command(
+      client, "bench", load::description,
+      {{"ten seconds of puts and gets, at the leader", "cityhall client --endpoints H:P bench"},
+       {"only puts, for a script", "cityhall client --endpoints H:P -o json bench --clients 256 --reads 0"}},
+      [&] { return run_bench(command); });
   load::add_flags(to, bench, command.bench, {.most_bytes = max_value_bytes});
 }
 
@@ -143,8 +144,14 @@ int main(int argc, char** argv) {
   program all("cityhall", "A key-value store whose leader ships its log to replicas.",
               {{"a leader", "cityhall leader --port 7878 --replication-port 7879 --data-dir /tmp/leader"},
                {"a replica", "cityhall replica --leader 127.0.0.1:7879 --data-dir /tmp/replica1"},
-               {"a write", "cityhall client --addr 127.0.0.1:7878 put city Nairobi"},
+               {"a write", "cityhall client --endpoints 127.0.0.1:7878 put city Nairobi"},
                {"the status of a replica", "cityhall replica status --data-dir /tmp/replica1"}});
+  all.describe_exit_codes(
+      {{exit_code::ok, "success, also for del of a missing key"},
+       {exit_code::negative, "key not found, node unhealthy, histories differ, write lost, or promotion refused"},
+       {exit_code::unreachable, "cannot connect, or the node is not the leader, is overloaded or has no copy yet"},
+       {exit_code::outcome_unknown,
+        "timed out, or the leader's disk is full or has failed: a write may have been applied"}});
   add_tls_flags(all);
   node_command leader, replica;
   client_command client;

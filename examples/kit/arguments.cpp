@@ -30,7 +30,61 @@ std::string read_number(std::string& text, bool is_signed) {
   return {};
 }
 
+const CLI::App* find_command(const CLI::App& parent, const std::string& name) {
+  const auto found = parent.get_subcommands([&](const CLI::App* command) { return command->check_name(name); });
+  return found.empty() ? nullptr : found.front();
+}
+
+const CLI::Option* find_option_at_or_above(const CLI::App& command, const std::string& name) {
+  for (const CLI::App* each = &command; each != nullptr; each = each->get_parent()) {
+    if (const CLI::Option* const option = each->get_option_no_throw(name)) return option;
+  }
+  return nullptr;
+}
+
+const CLI::Option* find_option_below(const CLI::App& command, const std::string& name) {
+  for (const CLI::App* const each : command.get_subcommands([](const CLI::App*) { return true; })) {
+    if (const CLI::Option* const option = each->get_option_no_throw(name)) return option;
+    if (const CLI::Option* const option = find_option_below(*each, name)) return option;
+  }
+  return nullptr;
+}
+
 }  // namespace
+
+std::vector<std::string> with_options_after_commands(const CLI::App& root, std::vector<std::string> arguments) {
+  const CLI::App* command = &root;
+  std::vector<std::string> ordered;
+  std::vector<std::string> early;
+  std::ptrdiff_t after_command = 0;  // an index of `ordered`
+  const auto move_next = [&](std::vector<std::string>& target) {
+    target.push_back(std::move(arguments.back()));
+    arguments.pop_back();
+  };
+  while (!arguments.empty()) {
+    const std::string word = arguments.back();
+    if (const CLI::App* const inner = find_command(*command, word)) {
+      command = inner;
+      move_next(ordered);
+      after_command = std::ssize(ordered);
+      continue;
+    }
+    if (!word.starts_with('-') || word == "--") break;
+    const std::string name = word.substr(0, word.starts_with("--") ? word.find('=') : 2);
+    const CLI::Option* const accepted = find_option_at_or_above(*command, name);
+    const CLI::Option* const option = accepted != nullptr ? accepted : find_option_below(*command, name);
+    if (option == nullptr) break;
+    std::vector<std::string>& target = accepted != nullptr ? ordered : early;
+    move_next(target);
+    if (word == name && option->get_items_expected_max() != 0 && !arguments.empty()) move_next(target);
+  }
+  // Without its command, an early option is dropped, so that the error names the missing or misspelt command.
+  if (command->get_require_subcommand_min() == 0 || (!arguments.empty() && arguments.back() == "--")) {
+    ordered.insert(ordered.begin() + after_command, early.begin(), early.end());
+  }
+  arguments.insert(arguments.end(), ordered.rbegin(), ordered.rend());
+  return arguments;
+}
 
 std::vector<std::string> guarded_arguments(int argc, const char* const* argv) {
   std::vector<std::string> arguments;

@@ -111,7 +111,7 @@ std::string names_of_commands(const CLI::App& app) {
 std::string suggested_command(const CLI::App& app, const std::string& typed) {
   const std::map<std::string, std::string> synonyms{{"set", "put"},    {"delete", "del"}, {"rm", "del"},
                                                     {"remove", "del"}, {"read", "get"},   {"list", "scan"},
-                                                    {"ls", "scan"},    {"keys", "scan"}};
+                                                    {"ls", "scan"},    {"keys", "scan"},  {"status", "health"}};
   const std::string lower = CLI::detail::to_lower(typed);
   const auto synonym = synonyms.find(lower);
   for (const CLI::App* command : app.get_subcommands([](const CLI::App*) { return true; })) {
@@ -257,7 +257,7 @@ std::string program::explain(const CLI::ParseError& error, const std::vector<std
 std::optional<program::action> program::parse(int argc, const char* const* argv) {
   if (!std::exchange(accepts_guarded_, true)) accept_guarded_arguments(app_);
   standard_input_taken_by_.clear();
-  const std::vector<std::string> arguments = guarded_arguments(argc, argv);
+  const std::vector<std::string> arguments = with_options_after_commands(app_, guarded_arguments(argc, argv));
   try {
     app_.parse(std::vector<std::string>(arguments));
   } catch (const CLI::CallForHelp&) {
@@ -319,6 +319,23 @@ template CLI::Option* add_option(CLI::App&, const std::string&, std::uint64_t&, 
 
 CLI::Option* add_flag(CLI::App& app, const std::string& name, bool& target, const std::string& description) {
   return app.add_flag(name, target, description);
+}
+
+CLI::Option* add_endpoints(CLI::App& app, std::vector<address>& target, const std::string& description,
+                           const std::string& alias) {
+  const std::string names = alias.empty() ? "--endpoints" : "--endpoints," + alias;
+  return add_parsed(app, names, target, parse_addresses, "HOST:PORT[,...]", description);
+}
+
+CLI::Option* add_one_endpoint(CLI::App& app, address& target, const std::string& description) {
+  const auto parse = [](std::string_view text) {
+    if (!text.starts_with("unix:") && text.find(',') != std::string_view::npos) {
+      throw std::invalid_argument(fmt::format("'{}': this command calls one node; give one address", escape(text)));
+    }
+    return parse_address(text);
+  };
+  return add_parsed(app, "--endpoints,--addr", target, parse, "HOST:PORT", description)
+      ->default_str(target == address{} ? "" : target.to_string());
 }
 
 CLI::Option* add_host(CLI::App& app, const std::string& name, std::string& target, const std::string& description) {

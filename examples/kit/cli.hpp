@@ -58,9 +58,12 @@ class program {
 
   [[nodiscard]] CLI::App& root() noexcept { return app_; }
 
+  /// States in --help what these exit codes mean in this program. Call it before add_command().
+  void describe_exit_codes(std::initializer_list<exit_code_info> own) { app_.footer(exit_code_help(own)); }
+
   /// Add a command below `parent` (the root or another command); `run` is called when it is the last one named. Leave
   /// `run` empty for a group of commands, which then needs one of them. The reference is valid as long as this is.
-  /// Options of a parent may also stand after its commands' names. An option that a parent needs but its commands do
+  /// Every option may stand before or after the commands' names. An option that a parent needs but its commands do
   /// not must not be CLI11-required(): check it in `run` and throw usage_error().
   CLI::App& add_command(CLI::App& parent, std::string name, std::string description, std::vector<example> examples,
                         action run = {});
@@ -142,6 +145,14 @@ requires std::same_as<typename detail::stored<Target>::type, address> CLI::Optio
   }
   return option;
 }
+
+/// `--endpoints HOST:PORT[,...]`: the servers that a client calls.
+/// @param alias  the flag's name in earlier releases, if it had another.
+CLI::Option* add_endpoints(CLI::App& app, std::vector<address>& target, const std::string& description,
+                           const std::string& alias = {});
+
+/// `--endpoints HOST:PORT`, or `--addr`, for a command that calls exactly one server. The default, if any, is shown.
+CLI::Option* add_one_endpoint(CLI::App& app, address& target, const std::string& description);
 
 /// A host without a port, as for --host. `[::1]` becomes `::1`.
 CLI::Option* add_host(CLI::App& app, const std::string& name, std::string& target, const std::string& description);

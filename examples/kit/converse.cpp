@@ -20,7 +20,7 @@ awaitable<std::shared_ptr<rpc_peer>> connected(rpc_client& client) {
 awaitable<void> converse(real::env& env, const contact& with, const conversation& talk) {
   rpc_client_options options({with.where}, with.purpose, with.cluster);
   options.rpc = with.rpc;
-  options.connect_timeout = with.patience;
+  options.connect_timeout = with.connect_timeout;
   options.waits_for_server = false;
   rpc_client client(env, options);
   const std::shared_ptr<rpc_peer> server = co_await connected(client);

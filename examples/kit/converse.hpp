@@ -24,8 +24,8 @@ struct contact {
   address where;
   std::string cluster;
   std::string purpose;
-  duration patience{};  ///< the timeout for connecting and for the handshake; 0: none
-  rpc_options rpc{};    ///< of the connection
+  duration connect_timeout{};  ///< the timeout for connecting and for the handshake; 0: none
+  rpc_options rpc{};           ///< of the connection
 };
 
 /// The calls to make over one connection.

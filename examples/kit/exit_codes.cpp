@@ -1,5 +1,7 @@
 #include "kit/exit_codes.hpp"
 
+#include <algorithm>
+
 #include <fmt/format.h>
 #include <asio/error.hpp>
 #include <lockstep/base/errors.hpp>
@@ -29,10 +31,12 @@ bool means_outcome_unknown(const std::error_code& error) noexcept {
 
 }  // namespace
 
-std::string exit_code_help() {
+std::string exit_code_help(std::initializer_list<exit_code_info> own) {
   std::string text = "Exit codes:\n";
-  for (const auto& [code, meaning] : exit_code_table) {
-    text += fmt::format("  {:<4}{}\n", static_cast<int>(code), meaning);
+  for (const auto& [code, general] : exit_code_table) {
+    const auto* const replaced = std::ranges::find(own, code, &exit_code_info::code);
+    const std::string_view meaning = replaced == own.end() ? general : replaced->meaning;
+    if (meaning != unused_code) text += fmt::format("  {:<4}{}\n", static_cast<int>(code), meaning);
   }
   return text;
 }

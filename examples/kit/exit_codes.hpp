@@ -5,6 +5,7 @@
 #pragma once
 
 #include <array>
+#include <initializer_list>
 #include <stdexcept>
 #include <string>
 #include <string_view>
@@ -43,8 +44,11 @@ inline constexpr std::array<exit_code_info, 10> exit_code_table{{
     {exit_code::interrupted, "stopped at once by a second SIGINT or SIGTERM"},
 }};
 
-/// Formats the table for the last section of `--help`.
-std::string exit_code_help();
+/// The meaning of a code that a program never exits with.
+inline constexpr std::string_view unused_code;
+
+/// Formats the table for the last section of `--help`. The meanings in `own` replace the general ones.
+std::string exit_code_help(std::initializer_list<exit_code_info> own = {});
 
 /// Ends the program with `code` when thrown below run_main(); `what()` is printed unless it is empty.
 class exit_error : public std::runtime_error {

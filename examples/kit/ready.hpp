@@ -3,8 +3,8 @@
 //   ready: clients=127.0.0.1:7878 replication=127.0.0.1:7879 data=/var/lib/city new=no pid=812
 //
 // NAME=VALUE pairs after "ready:", separated by single spaces, `pid` last. Addresses come first, in the form that
-// --addr and the like accept. `data` is the directory, absolute, and `new` tells whether it had no data before: `yes`
-// after a restart means that the server was started on another directory than before. White space and control
+// --endpoints and the like accept. `data` is the directory, absolute, and `new` tells whether it had no data before:
+// `yes` after a restart means that the server was started on another directory than before. White space and control
 // characters in a value are escaped as by escape().
 #pragma once
 

@@ -11,7 +11,7 @@ namespace lockstep::live_files {
 
 struct event {
   index_t index = 0;
-  std::uint64_t time_ns = 0;  ///< log time, or the author's calendar if the two disagree; not monotonic
+  std::uint64_t time_ns = 0;  ///< log time, or the author's wall clock if the two disagree; not monotonic
   node_id author = 0;         ///< 0: a restore
   std::string path;
   std::optional<item> before;

@@ -43,7 +43,7 @@ class link_delays {
   }
   void on_served(time_point now) noexcept { served_at_ = now; }
 
-  /// A link counts as slow until a block has shown its rate. The sender never learns that rate. A leader's patience
+  /// A link counts as slow until a block has shown its rate. The sender never learns that rate. A leader's timeout
   /// delays its replacement only if it can send but not receive.
   [[nodiscard]] duration allowed(bool leads, time_point now) const noexcept {
     if (leads && is_recent(served_at_, now)) return most;

@@ -36,8 +36,15 @@ int main(int argc, char** argv) {
             {{"the leader, and what is behind or skipped", "live_ctl status"},
              {"whether the folders are equal, byte for byte", "live_ctl verify"},
              {"a file as it was ten minutes ago", "live_ctl restore --at 10m notes.txt"}});
+  p.describe_exit_codes(
+      {{exit_code::ok, "success; for status, at least one node answered, even without a leader"},
+       {exit_code::negative, "wait, verify: folders differ or a node is missing; otherwise refused or incomplete"},
+       {exit_code::unreachable, "no node answers (except for wait and verify), or a change finds no leader"},
+       {exit_code::address_in_use, unused_code},
+       {exit_code::data_dir_locked, unused_code},
+       {exit_code::corruption, unused_code}});
   add_tls_flags(p);
-  add_parsed(p.root(), "--endpoints", command.endpoints, parse_addresses, "HOST:PORT[,...]", "All nodes");
+  add_endpoints(p.root(), command.endpoints, "All nodes");
   add_option(p.root(), "--cluster", command.cluster, "Name of the group")->capture_default_str();
   const auto add = [&](const char* name, ctl_action* action, const char* description, example use) -> CLI::App& {
     return p.add_command(p.root(), name, description, {std::move(use)}, [&command, action] {

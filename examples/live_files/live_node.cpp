@@ -98,6 +98,7 @@ int main(int argc, char** argv) {
               "--peer 1=127.0.0.1:8001,2=127.0.0.1:8002,3=127.0.0.1:8003"},
              {"a fourth, for `live_ctl add`", "live_node --id 4 --listen 127.0.0.1:8004 --folder data/node4 --join"}},
             [&] { return run_node(command); });
+  p.describe_exit_codes({{exit_code::negative, unused_code}});
   add_tls_flags(p);
   CLI::App& root = p.root();
   live_files::node_options& with = command.node;

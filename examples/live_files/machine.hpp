@@ -23,8 +23,8 @@ struct piece {
 };
 
 byte_buffer to_command(const change& of);
-/// Tells the history how far log time is ahead of the author's calendar. Log time never goes back, so a clock that was
-/// wrong once leaves it wrong. Older versions ignore the fields that carry this.
+/// Tells the history how far log time is ahead of the author's wall clock. Log time never goes back, so a clock that
+/// was wrong once leaves it wrong. Older versions ignore the fields that carry this.
 void set_clock_error(change& of, duration ahead);
 
 /// Thread safety: none.

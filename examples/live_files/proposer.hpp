@@ -1,4 +1,4 @@
-// proposer: commits this node's changes, and dates them by its calendar when log time has strayed from it.
+// proposer: commits this node's changes, and dates them by its wall clock when log time has strayed from it.
 #pragma once
 
 #include "live_files/machine.hpp"
@@ -30,7 +30,7 @@ class proposer {
   };
 
   awaitable<std::vector<verdict>> commit_and_read_clock(const change& made);
-  /// How far log time is ahead of the calendar; 0 if that is too little to matter, or unknown.
+  /// How far log time is ahead of the wall clock; 0 if that is too little to matter, or unknown.
   [[nodiscard]] duration clock_error() const;
 
   const link on_;

@@ -51,9 +51,11 @@ class command_line {
   command_line()
       : program_("lockstep-ctl", "Operate a group: your own service, or one of the example programs.",
                  {{"is every member ready?", "lockstep-ctl --cluster bank --endpoints db1:7101,db2:7101 status"}}) {
+    program_.describe_exit_codes(
+        {{exit_code::negative, "a member is not ready, a check has failed, or the request was refused or rejected"}});
     CLI::App& root = program_.root();
     add_option(root, "--cluster", given_.cluster, "The group's name")->type_name("NAME");
-    add_parsed(root, "--endpoints", given_.endpoints, parse_addresses, "HOST:PORT,...", "Some of its members");
+    add_endpoints(root, given_.endpoints, "Some of its members");
     const auto parse_group = [](std::string_view text) {
       return static_cast<std::uint32_t>(parse_number(text, 0, std::numeric_limits<std::uint32_t>::max()));
     };

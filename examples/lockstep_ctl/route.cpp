@@ -36,14 +36,14 @@ byte_buffer route::wrapped(std::uint32_t method, bytes_view arguments) const {
   return bytes;
 }
 
-awaitable<reply> route::inquire(address at, std::uint32_t method, duration patience) {
-  return call(std::move(at), method, {}, duration(0), patience);
+awaitable<reply> route::inquire(address at, std::uint32_t method, duration connect_timeout) {
+  return call(std::move(at), method, {}, duration(0), connect_timeout);
 }
 
 awaitable<reply> route::call(address at, std::uint32_t method, bytes_view arguments, duration limit,
-                             duration patience) {
+                             duration connect_timeout) {
   rpc_client_options options = connection_to({at});
-  options.connect_timeout = patience;
+  options.connect_timeout = connect_timeout;
   options.waits_for_server = false;
   rpc_client& member = connections_.try_emplace(at.to_string(), env(), std::move(options)).first->second;
   const byte_buffer request = wrapped(method, arguments);

@@ -41,8 +41,8 @@ class route final : public raft::basic_leader_route<real::env> {
 
   /// Prefers the view of a member that knows a leader. @throws exit_error
   awaitable<raft::group_view> find_group(duration limit);
-  /// For a method that a member answers at once. Only silence ends it. @param patience  replaces member_limit.
-  awaitable<reply> inquire(address at, std::uint32_t method, duration patience = member_limit);
+  /// For a method that a member answers at once. Only silence ends it. @param connect_timeout  replaces member_limit.
+  awaitable<reply> inquire(address at, std::uint32_t method, duration connect_timeout = member_limit);
   /// The id of the group that find_group() has found; 0 if its members name none.
   [[nodiscard]] raft::group_id group() const noexcept { return group_; }
   [[nodiscard]] bool is_other(raft::group_id found) const { return found != 0 && group_ != 0 && found != group_; }
@@ -55,7 +55,8 @@ class route final : public raft::basic_leader_route<real::env> {
   awaitable<raft::group_answer> ask_once(std::uint32_t method, bytes_view arguments, duration limit) override;
   awaitable<bool> find_leader(time_point deadline) override;
 
-  awaitable<reply> call(address at, std::uint32_t method, bytes_view arguments, duration limit, duration patience);
+  awaitable<reply> call(address at, std::uint32_t method, bytes_view arguments, duration limit,
+                        duration connect_timeout);
   awaitable<std::string> look_for_group(std::vector<address> at, duration limit);
   awaitable<reply> ask_for_group(address at, duration limit);
   [[nodiscard]] rpc_client_options connection_to(std::vector<address> nodes) const;

@@ -79,6 +79,12 @@ int main(int argc, char** argv) {
             {{"is every record intact?", "lockstep-log verify /var/lib/me/log"},
              {"the first ten records", "lockstep-log dump /var/lib/me/log --limit 10"},
              {"where did two replicas diverge?", "lockstep-log diff leader/log replica/log"}});
+  p.describe_exit_codes(
+      {{exit_code::negative, "diff: the logs are not equal; dump: no such record, or the types are unknown"},
+       {exit_code::unreachable, unused_code},
+       {exit_code::outcome_unknown, unused_code},
+       {exit_code::address_in_use, unused_code},
+       {exit_code::data_dir_locked, unused_code}});
 
   verify_arguments verifying;
   add_verify(p, verifying);

@@ -53,7 +53,8 @@ void add_node_flags(program& to, node_command& command) {
   add_duration(root, "--heartbeat", node.heartbeat_interval, "Interval between the leader's heartbeats");
   add_size(root, "--snapshot-bytes", node.snapshot_after_bytes,
            "Take a snapshot after this many bytes of commands; 0: never");
-  add_size(root, "--keep-log-bytes", node.keep_log_bytes, "Log to keep after a snapshot, for nodes that lag");
+  add_size(root, "--retain-bytes,--keep-log-bytes", node.keep_log_bytes,
+           "Log to keep after a snapshot, for nodes that lag");
   add_size(root, "--log-segment-bytes", node.segment_bytes, "Size of a log file");
 }
 

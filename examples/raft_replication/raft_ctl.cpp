@@ -22,11 +22,9 @@ using json = nlohmann::ordered_json;
 
 namespace {
 
-bool parse_table_or_json(std::string_view text) {
-  if (text != "table" && text != "json") {
-    throw std::invalid_argument(fmt::format("'{}': expected table or json", text));
-  }
-  return text == "json";
+/// Earlier releases call the text format `table`.
+bool parse_is_json(std::string_view text) {
+  return text != "table" && parse_output_format(text) == output_format::json;
 }
 
 awaitable<void> carry_out(real::env& env, const ctl_command& command, exit_code& code) {
@@ -214,11 +212,18 @@ int main(int argc, char** argv) {
              {"for a script", "raft_ctl --endpoints 127.0.0.1:7101 -o json get city"},
              {"a backup of all keys while the group runs",
               "raft_ctl --endpoints 127.0.0.1:7101 export --file backup.jsonl"}});
+  p.describe_exit_codes(
+      {{exit_code::ok, "success; for status, at least one node answered, even without a leader"},
+       {exit_code::negative, "key not found (also for del), cas found another value, or the request was refused"},
+       {exit_code::unreachable, "no node answers, or there is no leader (except for status)"},
+       {exit_code::address_in_use, unused_code},
+       {exit_code::data_dir_locked, unused_code},
+       {exit_code::corruption, unused_code}});
   examples::add_tls_flags(p);
-  add_parsed(p.root(), "--endpoints", command.endpoints, parse_addresses, "HOST:PORT[,...]",
-             "Nodes to try; the first that knows the leader is used, and status asks all");
-  add_parsed(p.root(), "-o,--output", command.json, parse_table_or_json, "{table,json}", "How to print the result")
-      ->default_str("table");
+  add_endpoints(p.root(), command.endpoints,
+                "Nodes to try; the first that knows the leader is used, and status asks all");
+  add_parsed(p.root(), "-o,--output", command.json, parse_is_json, "{text,json}", "How to print the result")
+      ->default_str("text");
   CLI::Option* const timeout = add_duration(p.root(), "--timeout", command.timeout,
                                             "How long an answer may take. If given, also how long to retry while no "
                                             "endpoint accepts a connection");

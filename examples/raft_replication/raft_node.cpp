@@ -15,6 +15,7 @@ int main(int argc, char** argv) {
              {"a node that joins later (type ADD 4 127.0.0.1:7104 in a member's shell)",
               "raft_node --id 4 --listen 127.0.0.1:7104 --join"}},
             [&] { return run_node(command); });
+  p.describe_exit_codes({{exit_code::negative, unused_code}});
   add_tls_flags(p);
   add_node_flags(p, command);
   p.add_command(p.root(), "recover",

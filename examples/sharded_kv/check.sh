@@ -9,7 +9,7 @@ trap 'kill -9 $(cat "$scratch"/*.pid) 2>/dev/null || true; rm -rf "$scratch"' EX
 cd "$scratch"
 
 machines=1=unix:1.socket,2=unix:2.socket,3=unix:3.socket
-kv() { "$program" --machines $machines --timeout 60s "$@"; }
+kv() { "$program" --endpoints unix:1.socket,unix:2.socket,unix:3.socket --timeout 60s "$@"; }
 fail() {
   echo "$1" >&2
   cat errors >&2

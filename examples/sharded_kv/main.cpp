@@ -15,15 +15,18 @@ namespace {
 
 std::map<node_id, address> parse_machines(std::string_view list) {
   std::map<node_id, address> machines;
+  if (list.find('=') == std::string_view::npos) {
+    for (const address& where : examples::parse_addresses(list)) machines.emplace(machines.size() + 1, where);
+    return machines;
+  }
   for (const auto& [id, where] : examples::parse_peers({std::string(list)})) machines.emplace(id, address(where));
-  if (machines.empty()) throw std::invalid_argument("expected at least one machine");
   return machines;
 }
 
 void add_node_command(examples::program& to, command_line& given) {
   CLI::App& node = to.add_command(to.root(), "node", "Run one machine of the store.",
                                   {{"the first machine", "sharded_kv node --id 1"}}, [&] { return run_node(given); });
-  examples::add_option(node, "--id", given.id, "This machine's id in --machines")->required();
+  examples::add_option(node, "--id", given.id, "This machine's id in --endpoints")->required();
   examples::add_path(node, "--data-dir", given.data_dir, "Directory of the shards; created when missing")
       ->default_str("sharded_kv-ID");
   examples::add_option(node, "--shards", given.shards, "Number of shards; the same on every machine and at every start")
@@ -73,9 +76,13 @@ int main(int argc, char** argv) {
   examples::program p("sharded_kv", "A key-value store whose shards are Raft groups on shared machines.",
                       {{"three machines on this one", "for id in 1 2 3; do sharded_kv node --id $id & done"},
                        {"store a value", "sharded_kv put city Nairobi"}});
+  p.describe_exit_codes(
+      {{examples::exit_code::negative,
+        "key not found (also for del); for status, any machine or shard is down, even all"},
+       {examples::exit_code::unreachable, "cannot connect, no leader, or overloaded (except for status)"}});
   examples::add_tls_flags(p);
-  examples::add_parsed(p.root(), "--machines", given.machines, sharded_kv::parse_machines, "ID=HOST:PORT[,...]",
-                       "All machines of the store")
+  examples::add_parsed(p.root(), "--endpoints,--machines", given.machines, sharded_kv::parse_machines,
+                       "[ID=]HOST:PORT[,...]", "All machines of the store; without ids, they are numbered from 1")
       ->default_str(on_this_machine);
   examples::add_option(p.root(), "--cluster", given.cluster, "Name of the store; other names are refused")
       ->capture_default_str();

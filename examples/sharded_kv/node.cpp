@@ -70,7 +70,7 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const command_line& g
 
 examples::exit_code run_node(const command_line& given) {
   if (!given.machines.contains(given.id))
-    throw examples::usage_error(fmt::format("--id {} is not in --machines", given.id));
+    throw examples::usage_error(fmt::format("--id {} is not in --endpoints", given.id));
   require_descriptors(given.shards);
   examples::run_to_end([&](real::env& env, stop_signal& signal) { return serve(env, signal, given); });
   return examples::exit_code::ok;

@@ -46,6 +46,7 @@ struct town {
   std::chrono::milliseconds timeout = 5s;
   std::uint64_t segment_size = 0;
   output_format format = output_format::text;
+  bool raw = false;
   std::string key, value;
   program p{"town", "A small town.", {{"start a leader", "town leader --port 7878"}}};
 
@@ -65,7 +66,8 @@ struct town {
     add_output(status, format);
 
     CLI::App& client = p.add_command(p.root(), "client", "Talk to a node.", {{"write", "town client put k v"}});
-    add_address(client, "--addr", addr, "The node");
+    add_flag(client, "--raw", raw, "Do not escape");
+    add_one_endpoint(client, addr, "The node");
     add_duration(client, "--timeout", timeout, "How long to wait");
     CLI::App& put = p.add_command(client, "put", "Write.", {{"write", "town client put k v"}}, does("put"));
     put.add_option("KEY", key, "The key")->required();
@@ -176,6 +178,69 @@ TEST(program, options_of_a_parent_are_accepted_before_or_after_the_command) {
     EXPECT_EQ(t.addr, address("h", 1));
     EXPECT_EQ(t.p.log_level(), spdlog::level::debug);
   }
+}
+
+TEST(program, options_of_a_command_are_accepted_before_it) {
+  for (const std::vector<const char*>& arguments :
+       {std::vector<const char*>{"--endpoints", "h:1", "--raw", "client", "put", "k", "v"},
+        std::vector<const char*>{"--raw", "--log-level", "info", "--addr=h:1", "client", "put", "--", "k", "v"}}) {
+    town t;
+    EXPECT_EQ(t.run(arguments).err, "");
+    EXPECT_EQ(t.addr, address("h", 1));
+    EXPECT_TRUE(t.raw);
+    EXPECT_EQ(t.key + t.value, "kv");
+  }
+  for (const std::vector<const char*>& arguments : {std::vector<const char*>{"-o", "json", "replica", "status"},
+                                                    std::vector<const char*>{"replica", "-ojson", "status"}}) {
+    town t;
+    EXPECT_EQ(t.run(arguments).err, "");
+    EXPECT_EQ(t.format, output_format::json);
+  }
+}
+
+TEST(program, early_options_keep_their_order_and_may_have_values_that_are_spelt_like_commands) {
+  town t;
+  std::vector<std::string> tags;
+  add_repeated(*t.p.root().get_subcommand("leader"), "--tag", tags, "TEXT", "A tag");
+  EXPECT_EQ(t.run({"--tag", "replica", "--tag", "[a,b]", "leader", "--tag", "last"}).err, "");
+  EXPECT_EQ(t.did, "leader");
+  EXPECT_EQ(tags, (std::vector<std::string>{"replica", "[a,b]", "last"}));
+}
+
+TEST(program, an_early_option_hides_no_mistake) {
+  const std::vector<std::pair<std::vector<const char*>, std::string>> mistakes{
+      {{"--port", "1", "leadr"}, "unknown command 'leadr'"},
+      {{"--port", "1"}, "a command is missing"},
+      {{"--port"}, "a command is missing"},
+      {{"--port", "1", "--prot", "leader"}, "unexpected argument '--prot'"},
+      {{"--port", "1", "client", "get", "k"}, "unexpected argument '--port'"},
+      {{"--port", "1", "--", "leader"}, "'--port'"},
+      {{"--port", "1", "leader", "--port", "2"}, "--port"},
+      {{"-o", "json", "replica"}, "unexpected argument '-o'"},
+      {{"--endpoints", "a:1,b:2", "client", "get", "k"}, "this command calls one node"}};
+  for (const auto& [arguments, expected] : mistakes) {
+    const outcome result = town().run(arguments);
+    EXPECT_EQ(result.code, 2) << expected;
+    EXPECT_NE(result.err.find(expected), std::string::npos) << result.err;
+  }
+}
+
+TEST(add_endpoints, takes_a_list_under_either_name) {
+  for (const char* name : {"--endpoints", "--nodes"}) {
+    town t;
+    std::vector<address> endpoints;
+    add_endpoints(*t.p.root().get_subcommand("leader"), endpoints, "The nodes", "--nodes");
+    EXPECT_EQ(t.run({"leader", name, "a:1,b:2"}).err, "");
+    EXPECT_EQ(endpoints, (std::vector<address>{address("a", 1), address("b", 2)}));
+  }
+}
+
+TEST(program, help_of_a_command_states_the_exit_codes_of_its_program) {
+  town t;
+  t.p.describe_exit_codes({{exit_code::negative, "no such street"}, {exit_code::unreachable, unused_code}});
+  t.p.add_command(t.p.root(), "find", "Find a street.", {}, t.does("find"));
+  const std::string help = t.run({"find", "--help"}).out;
+  EXPECT_NE(help.find("  1   no such street\n  2   wrong arguments\n  4 "), std::string::npos) << help;
 }
 
 TEST(program, keys_and_values_may_be_spelt_like_commands_or_be_empty_or_odd) {

@@ -104,7 +104,7 @@ class scenario {
   /// In the folder that the node knows, every change is an edit.
   void work_alone(site& at) {
     prepare_absence(at);
-    run_.in().run_for(2s);  // the node's housekeeping ends an earlier refill
+    run_.in().run_for(2s);  // the node's housekeeping ends an earlier repair
     at.computer->crash();
     if (random_.chance(0.2)) note(at, at.editor->restore_backup(false));
     for (std::uint64_t left = random_.below(12); left != 0; --left) note(at, at.editor->do_something());

@@ -11,7 +11,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-/// A group of one, whose log time differs from the calendar.
+/// A group of one, whose log time differs from the wall clock.
 class live_proposer : public testing::Test {
  protected:
   /// @return the time that the history shows, relative to the start.

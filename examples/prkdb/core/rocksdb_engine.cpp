@@ -25,7 +25,7 @@ void check_status(const ::rocksdb::Status& status) {
   if (status.ok()) return;
   const std::string text = "RocksDB: " + status.ToString();
   if (status.IsCorruption())
-    throw std::system_error(errc::corrupt, text + "; move the folder 'rocksdb' away, and the next start rebuilds it " +
+    throw std::system_error(errc::corrupt, text + "; move the folder 'rocksdb' away, and the next start recovers it " +
                                                "(in a cluster, from the other members)");
   throw std::system_error(make_error_code(status.IsNoSpace() ? std::errc::no_space_on_device : std::errc::io_error),
                           text);

@@ -41,7 +41,7 @@ class replicator {
   /// The mutations in a data record of the log.
   virtual bytes_view payload_of(const record& one) = 0;
   virtual position applied() = 0;
-  /// False while the state is rebuilt, and would show the past.
+  /// False while the log is applied anew, when a read would see an old state.
   virtual bool is_rebuilt() { return true; }
   /// When records were last applied, or have last moved between this node and another.
   virtual time_point progressed_at() = 0;
@@ -65,7 +65,7 @@ class replicator {
   virtual awaitable<std::string> promote(bool forces) = 0;
   /// Fences this leader in favour of `successor`, whose epoch it chooses. @throws error.
   virtual awaitable<handed_over> hand_over(claim successor) = 0;
-  /// Takes note of another node's standing, and returns this node's.
+  /// Takes note of another node's role and history, and returns this node's.
   virtual awaitable<standing> meet(const standing& other) = 0;
 
   /// See shipping::basic_node::answer().

@@ -27,7 +27,7 @@ struct client_flags : connection_flags {
   }
   [[nodiscard]] client one_node(env& in) const {
     if (addresses.size() != 1 || addresses[0].find(',') != std::string::npos)
-      throw examples::usage_error("--addr: this command is for one node");
+      throw examples::usage_error("--endpoints: this command is for one node");
     return {in, addresses[0], options};
   }
 };

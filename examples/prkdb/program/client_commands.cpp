@@ -184,17 +184,17 @@ void add_client_commands(program& to) {
            "When changes are no longer kept, print all records and go on");
 
   const client_command state(to, "state", "Print a node's role and progress.",
-                             {"of a follower", "prkdb state --addr localhost:8081"}, run_state);
+                             {"of a follower", "prkdb state --endpoints localhost:8081"}, run_state);
   const client_command health(to, "health", "Print a node's health; exit code 1 if it is unhealthy.",
                               {"as JSON", "prkdb health -o json"}, run_health);
-  const client_command promote(to, "promote", "Make a follower the leader; a leader that answers hands over.",
-                               {"for maintenance, or when the leader is lost", "prkdb promote --addr localhost:8081"},
-                               run_promote);
+  const client_command promote(
+      to, "promote", "Make a follower the leader; a leader that answers hands over.",
+      {"for maintenance, or when the leader is lost", "prkdb promote --endpoints localhost:8081"}, run_promote);
   add_flag(promote.app, "--force", promote.flags->forces,
            "Go on if the leader answers and its writes cannot be fetched");
 
   const client_command bench(to, "bench", load::description,
-                             {"ten seconds of puts and gets", "prkdb bench --addr localhost:8080"}, run_bench);
+                             {"ten seconds of puts and gets", "prkdb bench --endpoints localhost:8080"}, run_bench);
   load::add_flags(to, bench.app, bench.flags->bench, {empty_bench_record.size(), max_value_bytes});
   bench.flags->collection = "bench";
   add_option(bench.app, "--collection", bench.flags->collection, "The only collection that is written")

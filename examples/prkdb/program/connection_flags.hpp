@@ -15,7 +15,7 @@ struct connection_flags {
 
   /// This must live as long as the program.
   void add_to(CLI::App& app, const char* about_addresses) {
-    examples::add_repeated(app, "--addr", addresses, "HOST:PORT[,...]", about_addresses)
+    examples::add_repeated(app, "--endpoints,--addr", addresses, "HOST:PORT[,...]", about_addresses)
         ->envname("PRKDB_ADDR")
         ->default_str(addresses[0]);
     examples::add_option(app, "--bearer", options.token, "The bearer token")

@@ -69,7 +69,14 @@ int main(int argc, char** argv) {
   examples::program all("prkdb", "Replicated collections of JSON records.",
                         {{"a leader and two followers", "prkdb demo"},
                          {"write", R"(prkdb put order 11 '{"cents": 250}')"},
-                         {"read at a follower", "prkdb get order 11 --addr localhost:8081"}});
+                         {"read at a follower", "prkdb get order 11 --endpoints localhost:8081"}});
+  all.describe_exit_codes(
+      {{examples::exit_code::ok, "success, also for del of a missing record"},
+       {examples::exit_code::negative,
+        "no such record or version, unhealthy (also without a leader), refused, or changes gone"},
+       {examples::exit_code::usage, "wrong arguments, an invalid record, or a token without the right"},
+       {examples::exit_code::unreachable,
+        "cannot connect, or the node is not the leader or cannot serve the request now"}});
   examples::add_tls_flags(all);
   prkdb::add_demo_command(all);
   prkdb::add_node_commands(all);

@@ -61,7 +61,8 @@ awaitable<void> change_members(env& in, const members_flags& flags) {
 
 void run_for_cluster(members_flags& flags, awaitable<void> (*work)(env&, const members_flags&)) {
   flags.complete();
-  if (flags.addresses.size() != 1) throw usage_error("--addr: give it once; each partition is a cluster of its own");
+  if (flags.addresses.size() != 1)
+    throw usage_error("--endpoints: give it once; each partition is a cluster of its own");
   flags.change.wait = flags.options.timeout;
   run_client([&](env& in) { return work(in, flags); });
 }
@@ -72,7 +73,7 @@ void add_member_commands(program& to) {
   const char* const about_addresses = "Members to ask; they name the leader";
   const auto flags = std::make_shared<members_flags>();
   CLI::App& members = to.add_command(to.root(), "members", "List a cluster's members, or change them.",
-                                     {{"names, addresses and roles", "prkdb members --addr localhost:8080"}},
+                                     {{"names, addresses and roles", "prkdb members --endpoints localhost:8080"}},
                                      action_of([flags] { run_for_cluster(*flags, list_members); }));
   flags->add_to(members, about_addresses);
 
@@ -85,15 +86,17 @@ void add_member_commands(program& to) {
     add_option(app, "name", flags->change.name, "The member's --id")->required();
     return app;
   };
-  add_change(member_change::kind::add, "add", "Add a learner: it copies the data, and has no vote.",
-             {"a node that was started with --join", "prkdb members add node-4 localhost:8083 --addr localhost:8080"})
+  add_change(
+      member_change::kind::add, "add", "Add a learner: it copies the data, and has no vote.",
+      {"a node that was started with --join", "prkdb members add node-4 localhost:8083 --endpoints localhost:8080"})
       .add_option("address", flags->change.address, "Where the members and clients connect to it")
       ->type_name("HOST:PORT")
       ->required();
-  add_change(member_change::kind::promote, "promote", "Make a learner a voter, once it has caught up.",
-             {"wait up to five minutes for that", "prkdb members promote node-4 --timeout 5m --addr localhost:8080"});
+  add_change(
+      member_change::kind::promote, "promote", "Make a learner a voter, once it has caught up.",
+      {"wait up to five minutes for that", "prkdb members promote node-4 --timeout 5m --endpoints localhost:8080"});
   add_change(member_change::kind::remove, "remove", "Remove a voter or a learner.",
-             {"before it is stopped for good", "prkdb members remove node-4 --addr localhost:8080"});
+             {"before it is stopped for good", "prkdb members remove node-4 --endpoints localhost:8080"});
 }
 
 }  // namespace lockstep::prkdb

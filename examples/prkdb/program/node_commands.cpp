@@ -113,7 +113,8 @@ CLI::App& add_node_command(program& to, const char* name, const char* descriptio
   add_sync(app, flags->kept.sync);
   add_choice(app, "--sync-on", flags->kept.sync_where, {{"thread", sync_on::disk_thread}, {"loop", sync_on::caller}},
              "loop: less latency, but the node answers nothing while its disk is busy");
-  add_size(app, "--retain", flags->kept.retain_bytes, "Log to keep for followers and watches that are behind");
+  add_size(app, "--retain-bytes,--retain", flags->kept.retain_bytes,
+           "Log to keep for followers and watches that are behind");
 
   add_duration(app, "--poll-interval", config.timing.follower_poll_interval, "Between polls that find nothing");
   add_duration(app, "--backoff-base", config.timing.backoff_base, "The n-th retry waits this times 2^n");

@@ -35,7 +35,7 @@ void print_settings(const database_settings& all, output_format format) {
 
 awaitable<void> run_settings(env& in, const client_flags& flags) {
   const database_settings changes = changes_in(flags);
-  if (flags.addresses.size() != 1) throw usage_error("--addr: give it once; each partition has its own settings");
+  if (flags.addresses.size() != 1) throw usage_error("--endpoints: give it once; each partition has its own settings");
   client leader(in, flags.addresses[0], flags.options);
   if (changes == database_settings()) {
     const std::string answer = co_await leader.call(method::introduce, std::string());
