@@ -23,12 +23,8 @@ fail() {
 }
 
 need_programs() {
-  local output
   [ -z "${LIVE_BIN:-}" ] || return 0
-  output=$(./dev programs live_node live_ctl 2>&1) || {
-    echo "$output" >&2
-    fail "the programs could not be built"
-  }
+  ./dev programs live_node live_ctl || fail "the programs could not be built"
 }
 
 live_ctl() { "$bin/live_ctl" --endpoints "$(address_of 1),$(address_of 2),$(address_of 3)" "$@"; }

@@ -214,6 +214,18 @@ if(TARGET prkdb)
   endforeach()
 endif()
 
+function(lockstep_add_demo_test name example)
+  if(example IN_LIST examples)
+    add_test(NAME demo.${name} COMMAND "${PROJECT_SOURCE_DIR}/scripts/tests/test_demo.sh"
+                                       "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}" ${name})
+    set_tests_properties(demo.${name} PROPERTIES LABELS e2e.${example} TIMEOUT 600 COST 10)
+  endif()
+endfunction()
+foreach(example IN ITEMS cityhall chat raft_replication prkdb live_files)
+  lockstep_add_demo_test(${example} ${example})
+endforeach()
+lockstep_add_demo_test(endings raft_replication)
+
 # Debian's Python, which has its python3-yaml and python3-xxhash.
 find_program(LOCKSTEP_SYSTEM_PYTHON python3 HINTS /usr/bin)
 
