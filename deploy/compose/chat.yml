@@ -20,8 +20,8 @@ services:
     <<: *node
     build: {context: ../.., dockerfile: deploy/Dockerfile} # once, for all services
     command: >-
-      chat_node --config /configs/node1.yml --election raft
-    ports: ["127.0.0.1:5001:5001"]
+      chat_node --config /configs/node1.yml --election raft --http 9401
+    ports: ["127.0.0.1:5001:5001", "127.0.0.1:9401:9401"]
     volumes: ["chat_node1:/data", "../../examples/chat/deploy/configs:/configs:ro"]
     healthcheck:
       <<: *health
@@ -30,8 +30,8 @@ services:
     <<: *node
     pull_policy: never
     command: >-
-      chat_node --config /configs/node2.yml --election raft
-    ports: ["127.0.0.1:5002:5002"]
+      chat_node --config /configs/node2.yml --election raft --http 9402
+    ports: ["127.0.0.1:5002:5002", "127.0.0.1:9402:9402"]
     volumes: ["chat_node2:/data", "../../examples/chat/deploy/configs:/configs:ro"]
     healthcheck:
       <<: *health
@@ -40,8 +40,8 @@ services:
     <<: *node
     pull_policy: never
     command: >-
-      chat_node --config /configs/node3.yml --election raft
-    ports: ["127.0.0.1:5003:5003"]
+      chat_node --config /configs/node3.yml --election raft --http 9403
+    ports: ["127.0.0.1:5003:5003", "127.0.0.1:9403:9403"]
     volumes: ["chat_node3:/data", "../../examples/chat/deploy/configs:/configs:ro"]
     healthcheck:
       <<: *health

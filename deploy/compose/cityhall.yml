@@ -1,4 +1,4 @@
-# CityHall: a leader and two replicas.
+# CityHall: a leader and two replicas, either of which can be promoted. The nodes call each other by `hostname`.
 #   docker compose -f deploy/compose/cityhall.yml up --build --wait
 name: lockstep-cityhall
 
@@ -19,9 +19,10 @@ services:
   leader:
     <<: *node
     build: {context: ../.., dockerfile: deploy/Dockerfile} # once, for all services
+    hostname: leader
     command: >-
-      cityhall leader --host 0.0.0.0 --port 7878 --replication-port 7879 --data-dir /data/cityhall
-    ports: ["127.0.0.1:7878:7878"]
+      cityhall leader --host 0.0.0.0 --port 7878 --replication-port 7879 --http 9301 --data-dir /data/cityhall
+    ports: ["127.0.0.1:7878:7878", "127.0.0.1:9301:9301"]
     volumes: ["leader:/data"]
     healthcheck:
       <<: *health
@@ -29,9 +30,11 @@ services:
   replica1:
     <<: *node
     pull_policy: never
+    hostname: replica1
     command: >-
-      cityhall replica --id 2 --leader leader:7879 --host 0.0.0.0 --port 7880 --data-dir /data/cityhall
-    ports: ["127.0.0.1:7880:7880"]
+      cityhall replica --id 2 --leader leader:7879,replica2:7879 --host 0.0.0.0 --port 7880
+      --replication-port 7879 --http 9302 --data-dir /data/cityhall
+    ports: ["127.0.0.1:7880:7880", "127.0.0.1:9302:9302"]
     volumes: ["replica1:/data"]
     healthcheck:
       <<: *health
@@ -39,9 +42,11 @@ services:
   replica2:
     <<: *node
     pull_policy: never
+    hostname: replica2
     command: >-
-      cityhall replica --id 3 --leader leader:7879 --host 0.0.0.0 --port 7881 --data-dir /data/cityhall
-    ports: ["127.0.0.1:7881:7881"]
+      cityhall replica --id 3 --leader leader:7879,replica1:7879 --host 0.0.0.0 --port 7881
+      --replication-port 7879 --http 9303 --data-dir /data/cityhall
+    ports: ["127.0.0.1:7881:7881", "127.0.0.1:9303:9303"]
     volumes: ["replica2:/data"]
     healthcheck:
       <<: *health

@@ -9,6 +9,7 @@ spec:
   selector: {app.kubernetes.io/name: chat}
   ports:
     - {name: chat, port: 5001}
+    - {name: http, port: 9401}
 ---
 # For clients: only the ready members.
 apiVersion: v1
@@ -90,7 +91,7 @@ spec:
                 printf '%s\n' "node_id: $ID" "host: 0.0.0.0" "port: 5001" "log_dir: /data/chat" "seed_nodes:"
                 for seed in 1 2 3; do echo "  $seed: chat-$seed.$domain:5001"; done
               } >/config/node.yml
-              exec chat_node --config /config/node.yml --election raft $join
+              exec chat_node --config /config/node.yml --election raft --http 9401 $join
           env:
             - name: ID
               valueFrom:
@@ -100,6 +101,7 @@ spec:
             - {name: LOCKSTEP_TLS_CA, value: /tls/ca.pem}
           ports:
             - {name: chat, containerPort: 5001}
+            - {name: http, containerPort: 9401}
           startupProbe: # a node answers once it has read its log; this allows 30 minutes
             exec:
               command: [sh, -c, "chat_node health --addr 127.0.0.1:5001 || [ $? -eq 1 ]"]

@@ -15,7 +15,7 @@ from container import Container, Machine, Mount, Spec
 from waiting import Failure, expect, wait_for
 
 KNOWN_KEYS = {"image", "build", "pull_policy", "container_name", "command", "environment", "ports", "volumes",
-              "healthcheck", "restart", "stop_grace_period", "read_only", "cap_drop", "security_opt"}
+              "healthcheck", "restart", "stop_grace_period", "read_only", "cap_drop", "security_opt", "hostname"}
 
 
 @dataclass
@@ -71,6 +71,7 @@ class Project:
         service, image = self.services[name], self._image
         expect(set(service) <= KNOWN_KEYS, f"{name}: this runner does not know {set(service) - KNOWN_KEYS}")
         command = service["command"]
+        expect(service.get("hostname", name) == name, f"{name}: this runner names a host after its service")
         return Spec(name, image.entrypoint + (shlex.split(command) if isinstance(command, str) else command),
                     image.uid, image.gid, service.get("environment", {}),
                     image.files + [self._mount(each) for each in service["volumes"]], directory=image.directory,

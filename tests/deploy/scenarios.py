@@ -51,6 +51,17 @@ def compose(machine: Machine, system: str) -> None:
     manual.follow("up")
     manual.use("compose clients")
     data_survives_restarts(manual.project, system)
+    if system == "cityhall":
+        step("a replica is promoted, and the other nodes follow it")
+        manual.project.up()
+        running = manual.project.running
+        promote = ["cityhall", "client", "--endpoints", "replica1:7880", "promote"]
+        wait_for("the promotion", lambda: bool(running["replica1"].execute(promote)))
+        running["replica1"].execute([*promote[:-1], "--timeout", "60s", "put", "promoted", "yes"])
+        for node in ("leader:7878", "replica2:7881"):
+            read = ["cityhall", "client", "--endpoints", node, "get", "promoted"]
+            wait_for(f"{node} to follow", lambda: bool(running["replica1"].execute(read)))
+        manual.project.down()
     if system == "chat":
         step("the chat's own compose file")
         project = Project(machine, REPOSITORY / "examples/chat/deploy/docker-compose.yml")

@@ -64,7 +64,8 @@ def check(errors_of: Callable[[str], list[str]], paths: list[Path], field: str) 
 def main() -> int:
     manifests = sorted(REPOSITORY.glob("deploy/kubernetes/*.yml"))
     projects = sorted(REPOSITORY.glob("deploy/compose/*.yml"))
-    projects.append(REPOSITORY / "examples/chat/deploy/docker-compose.yml")
+    default = REPOSITORY / "deploy/docker-compose.yml"
+    projects += [default, *(default.parent / each for each in yaml.safe_load(default.read_text())["include"])]
     errors = check(manifest_errors, manifests, "readinessProbe") + check(compose_errors, projects, "healthcheck")
     print("\n".join(errors) or f"{len(manifests)} manifests and {len(projects)} compose files are valid")
     return 1 if errors else 0

@@ -16,7 +16,7 @@ services:
       dockerfile: examples/chat/deploy/Dockerfile
     container_name: chat_node1
     command: [--config, /configs/node1.yml, --majority-gate, --quorum-acks]
-    ports: ["5001:5001"]
+    ports: ["127.0.0.1:5001:5001"]
     volumes: ["node1_data:/data"]
     healthcheck: &health
       test: [CMD, /bin/chat_node, health, --config, /configs/node1.yml]
@@ -28,7 +28,7 @@ services:
     pull_policy: never
     container_name: chat_node2
     command: [--config, /configs/node2.yml, --majority-gate, --quorum-acks]
-    ports: ["5002:5002"]
+    ports: ["127.0.0.1:5002:5002"]
     volumes: ["node2_data:/data"]
     healthcheck:
       <<: *health
@@ -38,7 +38,7 @@ services:
     pull_policy: never
     container_name: chat_node3
     command: [--config, /configs/node3.yml, --majority-gate, --quorum-acks]
-    ports: ["5003:5003"]
+    ports: ["127.0.0.1:5003:5003"]
     volumes: ["node3_data:/data"]
     healthcheck:
       <<: *health
