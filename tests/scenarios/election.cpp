@@ -311,7 +311,7 @@ void leader_fails(known& in) {
   const leadership after = in.settle(others, "after the leader's end");
   const auto rank = [&](node_id id) { return std::pair(in.priorities.contains(id) ? in.priorities.at(id) : id, id); };
   for (const node_id id : others) {
-    if (suspected_by[after.leader].contains(id)) continue;  // see the limits in docs/election.md
+    if (suspected_by[after.leader].contains(id)) continue;  // see docs/block-internals.md
     sim::simulation::require(rank(id) <= rank(after.leader), node_name(id) + " is higher and does not lead");
   }
   in.node(before).start();

@@ -59,7 +59,7 @@ class basic_follower {
   /// @param connection  has completed its handshake and outlives this call. No other code may receive from it.
   /// @throws system_error:
   ///   - the channel's error, such as asio::error::eof when the source closes;
-  ///   - idle_timeout: the source is silent; docs/catchup.md has the limit;
+  ///   - idle_timeout: the source is silent; docs/block-internals.md has the limit;
   ///   - the log's error: log_failed, record_too_large, or no_space_on_device, which leaves the log readable;
   ///   - diverged: this log has records that the source does not, and repair is not allowed;
   ///   - stale_epoch: the source's epoch is older than this log's;
