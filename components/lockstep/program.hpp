@@ -1,11 +1,4 @@
-// service_program: the main() of a service, with flags, TLS, printed events, /readyz and /metrics. Link
-// lockstep::program. docs/deployment.md has the flags.
-//
-//   int main(int argc, char** argv) {
-//     service_program<bank> program(cluster);    // has the commands `member` and `shape`
-//     program.add_command("deposit", {"WHO", "AMOUNT"}, "Adds to an account", deposit);
-//     return program.run(argc, argv);
-//   }
+// The main() of a deployable service.
 #pragma once
 
 #include <lockstep/base/program_arguments.hpp>
@@ -32,6 +25,7 @@ class service_program_base {
   service_program_base(const service_program_base&) = delete;
   virtual ~service_program_base();
 
+  /// Adds a command for clients, beside `member` and `shape`.
   /// @param arguments  the names of its required arguments.
   void add_command(const std::string& name, const std::vector<std::string>& arguments, const std::string& help,
                    command action);
@@ -53,7 +47,7 @@ class service_program_base {
 
   service_program_base(replicated::cluster defaults, std::string shape);
 
-  /// The member that the probes ask; expired while it opens or heals.
+  /// The member that the probes ask; expired while it opens, also for a repair.
   std::weak_ptr<const replicated::basic_serving_member<real::env>> probed_;
 
  private:
@@ -64,18 +58,28 @@ class service_program_base {
   const std::unique_ptr<implementation> implementation_;
 };
 
-/// See the top of this file. The service's state must be default-constructible.
+/// The main() of a service, with flags, TLS, printed events, /readyz and /metrics. Link `lockstep::program`.
+/// docs/deployment.md has the flags. The service's state must be default-constructible.
+///
+/// @code
+///   int main(int argc, char** argv) {
+///     service_program<bank> program(cluster);    // has the commands `member` and `shape`
+///     program.add_command("deposit", {"WHO", "AMOUNT"}, "Adds to an account", deposit);
+///     return program.run(argc, argv);
+///   }
+/// @endcode
 template <class Service>
 class service_program final : public service_program_base {
  public:
   using member_type = replicated::service_member<real::env, Service>;
 
+  /// Starts nothing before run().
   /// @param defaults  the group unless --cluster or --peer is given.
   explicit service_program(replicated::cluster defaults)
       : service_program_base(std::move(defaults), Service::shape()) {}
 
-  typename Service::engine_options engine_options;
-  /// Gets the member before it runs, for while_leading() or own methods; and the new one after each healing.
+  typename Service::engine_options engine_options;  ///< for the command `member`
+  /// Gets the member before it runs, for while_leading() or own methods; and the new one after a restart for a repair.
   std::function<void(real::env&, member_type&)> on_open;
 
  private:
