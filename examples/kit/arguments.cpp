@@ -62,7 +62,7 @@ std::vector<std::string> with_options_after_commands(const CLI::App& root, std::
     arguments.pop_back();
   };
   while (!arguments.empty()) {
-    const std::string word = arguments.back();
+    const std::string& word = arguments.back();
     if (const CLI::App* const inner = find_command(*command, word)) {
       command = inner;
       move_next(ordered);
@@ -74,9 +74,10 @@ std::vector<std::string> with_options_after_commands(const CLI::App& root, std::
     const CLI::Option* const accepted = find_option_at_or_above(*command, name);
     const CLI::Option* const option = accepted != nullptr ? accepted : find_option_below(*command, name);
     if (option == nullptr) break;
+    const bool value_follows = word == name && option->get_items_expected_max() != 0;
     std::vector<std::string>& target = accepted != nullptr ? ordered : early;
     move_next(target);
-    if (word == name && option->get_items_expected_max() != 0 && !arguments.empty()) move_next(target);
+    if (value_follows && !arguments.empty()) move_next(target);
   }
   // Without its command, an early option is dropped, so that the error names the missing or misspelt command.
   if (command->get_require_subcommand_min() == 0 || (!arguments.empty() && arguments.back() == "--")) {

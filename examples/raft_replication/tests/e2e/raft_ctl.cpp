@@ -35,7 +35,7 @@ TEST(raft_ctl_program, exit_codes_report_the_outcome) {
     EXPECT_EQ(refused.code, 2) << refused.err;
     EXPECT_THAT(refused.err, HasSubstr("address: '" + std::string(wrong) + "'"));
   }
-  EXPECT_EQ(group.ctl({"-o", "text", "status"}).code, 2);
+  EXPECT_EQ(group.ctl({"-o", "xml", "status"}).code, 2);
   EXPECT_EQ(run({test::bin_directory() + "/raft_ctl", "status"}).code, 2);
 
   group.node(1).kill();
