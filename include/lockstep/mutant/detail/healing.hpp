@@ -32,7 +32,7 @@
   X(ignore_reminder, "sequencer-ignore-reminder", "sequencer", \
     "A node with an empty disk ignores that its leader has its acknowledgement.") \
   X(end_refill_early, "sequencer-end-refill-early", "sequencer", \
-    "A refill ends before the node has all that it may have acknowledged.") \
+    "A repair ends before the node has all that it may have acknowledged.") \
   X(answer_with_damage, "sequencer-answer-with-damage", "sequencer", \
     "A node answers a repeated fetch without verifying its own record.") \
   X(mend_without_supplying, "catchup-mend-without-supplying", "catchup", \

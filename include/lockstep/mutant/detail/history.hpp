@@ -17,7 +17,7 @@
   X(promote_before_applied, "history-promote-before-applied", "history", \
     "A learner is promoted once it has stored the records, even if it cannot apply them.") \
   X(calendar_after_snapshot, "history-calendar-after-snapshot", "history", \
-    "A node whose log has no command after its snapshot takes the time from its calendar.") \
+    "A node whose log has no command after its snapshot takes the time from its wall clock.") \
   X(forget_idle_time, "history-forget-idle-time", "history", \
     "A restart sets log time back to the last command.") \
   X(recover_unverified, "history-recover-unverified", "history", \
@@ -45,7 +45,7 @@
   X(lead_until_stored, "history-lead-until-stored", "history", \
     "A deposed leader's work goes on until its disk has stored the new term.") \
   X(keep_cut_before_snapshot, "history-keep-cut-before-snapshot", "history", \
-    "A log that was cut before its node's snapshot is not mended without a leader.") \
+    "A log that was cut before its node's snapshot is not repaired without a leader.") \
   X(watch_without_group, "history-watch-without-group", "history", \
     "A watch resumes at an empty node, which then joins another group.") \
   X(replay_as_last_resort, "history-replay-as-last-resort", "history", \
@@ -71,7 +71,7 @@
   X(drop_sender, "ways-drop-sender", "ways", \
     "Outside Raft, every entry has session 0.") \
   X(lead_by_calendar, "ways-lead-by-calendar", "ways", \
-    "Outside Raft, log time follows the leader's calendar.") \
+    "Outside Raft, log time follows the leader's wall clock.") \
   X(hide_stalled_disk, "ways-hide-stalled-disk", "ways", \
     "Outside Raft, a member whose disk has stalled is ready.") \
   X(apply_without_limit, "ways-apply-without-limit", "ways", \

@@ -71,7 +71,7 @@
   X(lead_known_epoch, "election-lead-known-epoch", "election", \
     "A new leader reuses the highest known epoch instead of starting a new one.") \
   X(keep_two_leaders, "election-keep-two-leaders", "election", \
-    "Two leaders of one epoch both keep leading after their partition heals.") \
+    "Two leaders of one epoch both keep leading after their partition ends.") \
   X(count_own_pause, "election-count-own-pause", "election", \
     "A process counts its own pause as silence of its peers.") \
   X(tell_epoch_before_durable, "election-tell-epoch-before-durable", "election", \

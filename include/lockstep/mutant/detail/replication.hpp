@@ -87,7 +87,7 @@
   X(truncate_for_lagging_source, "chain-truncate-for-lagging-source", "chain", \
     "A follower truncates its log for a source that is only behind.") \
   X(ignore_growth_during_search, "chain-ignore-growth-during-search", "chain", \
-    "A source that refills reports a divergence at what was its end when the search began.") \
+    "A source under repair reports a divergence at what was its end when the search began.") \
   X(stay_with_silent_source, "chain-stay-with-silent-source", "chain", \
     "A follower waits for a silent source for ever.")
 // clang-format on
