@@ -13,7 +13,7 @@ scrape_configs:
       - targets: ["127.0.0.1:9101", "127.0.0.1:9102", "127.0.0.1:9103"]
   - job_name: live_files # live_node --http
     static_configs:
-      - targets: ["127.0.0.1:9201", "127.0.0.1:9202", "127.0.0.1:9203"]
+      - targets: ["127.0.0.1:9001", "127.0.0.1:9002", "127.0.0.1:9003"]
   - job_name: prkdb # prkdb --metrics
     static_configs:
       - targets: ["127.0.0.1:9091"]
