@@ -6,6 +6,7 @@
 #include "kit/output.hpp"
 
 #include <fmt/format.h>
+#include <nlohmann/json.hpp>
 
 #include <utility>
 
@@ -14,7 +15,7 @@ namespace lockstep::chat {
 using examples::exit_code;
 using examples::exit_error;
 
-examples::exit_code ask_health(const address& of, duration timeout) {
+examples::exit_code ask_health(const address& of, duration timeout, examples::output_format format) {
   node_status told;
   const examples::conversation ask = [&](rpc_peer& node) -> awaitable<void> {
     byte_buffer reply;
@@ -26,13 +27,21 @@ examples::exit_code ask_health(const address& of, duration timeout) {
   };
   const examples::contact node{of, cluster_name, question_purpose, timeout};
   examples::run_client([&](real::env& env) { return examples::converse(env, node, ask); });
-  if (!told.trouble.empty()) {
+  if (format == examples::output_format::json) {
+    nlohmann::ordered_json shown{{"node", told.node},
+                                 {"leader", told.leader},
+                                 {"term", told.term},
+                                 {"last_seq", told.last.index},
+                                 {"not_ready", nullptr}};
+    if (!told.trouble.empty()) shown["not_ready"] = told.trouble;
+    examples::write_out(examples::json_text(shown) + "\n");
+  } else if (!told.trouble.empty()) {
     examples::write_out(fmt::format("unhealthy: node_{}: {}\n", told.node, examples::escape(told.trouble)));
-    return exit_code::negative;
+  } else {
+    examples::write_out(fmt::format("healthy: node_{}, leader=node_{}, term={}, last_seq={}\n", told.node, told.leader,
+                                    told.term, told.last.index));
   }
-  examples::write_out(fmt::format("healthy: node_{}, leader=node_{}, term={}, last_seq={}\n", told.node, told.leader,
-                                  told.term, told.last.index));
-  return exit_code::ok;
+  return told.trouble.empty() ? exit_code::ok : exit_code::negative;
 }
 
 }  // namespace lockstep::chat

@@ -35,8 +35,9 @@ address local_address(const config& with) {
 }
 
 exit_code run_health(const node_command& command) {
-  if (command.health_of != address{}) return ask_health(command.health_of, command.health_timeout);
-  return ask_health(local_address(load(command, own_seed::optional)), command.health_timeout);
+  if (command.health_of != address{})
+    return ask_health(command.health_of, command.health_timeout, command.health_format);
+  return ask_health(local_address(load(command, own_seed::optional)), command.health_timeout, command.health_format);
 }
 
 members::contacts find_members(const node_command& command, const CLI::App& root) {
@@ -75,6 +76,7 @@ void add_node_flags(program& to, node_command& command) {
                      [&] { return run_health(command); });
   add_one_endpoint(health, command.health_of, "The node, if not that of --config");
   add_duration(health, "--timeout", command.health_timeout, "How long it may take to answer");
+  add_output(health, command.health_format);
   members::add_commands(to, members::placement::below_members, " --config configs/node1_local.yml",
                         [&] { return find_members(command, root); });
   add_endpoints(*root.get_subcommand("members"), command.endpoints, "Nodes to try, if not those of --config");

@@ -28,6 +28,7 @@ struct node_command {
   std::vector<address> endpoints;  ///< for `members`; empty: those of the configuration file
   address health_of;               ///< empty: the node of the configuration file
   duration health_timeout = std::chrono::seconds(3);
+  examples::output_format health_format = examples::output_format::text;
 };
 
 /// Adds the flags, which are parsed into `command`. It must live as long as the program.

@@ -443,6 +443,10 @@ TEST(chat_node_program, its_health_is_that_of_a_node_that_takes_messages) {
   const run_result alone = run(ask);
   EXPECT_EQ(alone.code, 1) << alone.err;
   EXPECT_EQ(alone.out, "unhealthy: node_1: no leader is known\n");
+  const run_result as_json = run({ask[0], "-o", "json", "health", "--endpoints", group.address(1)});
+  EXPECT_EQ(as_json.code, 1) << as_json.err;
+  EXPECT_EQ(as_json.out, R"({"node":1,"leader":0,"term":0,"last_seq":0,"not_ready":"no leader is known"})"
+                         "\n");
   group.start(2, {"--majority-gate"});
   (void)group.log(1, "node", "INFO", "New coordinator: node_2|Became LEADER");
   run_result led;  // the node may still be taking over or catching up
