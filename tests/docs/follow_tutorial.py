@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Follows docs/tutorial.md as a reader does.
+"""Follows docs/tutorial.md as a reader does, and then docs/raft-operations.md with the finished service.
 
 usage: follow_tutorial.py               makes the page's edits, and compares the result with examples/tutorial
        follow_tutorial.py BIN PACKAGE   also runs its commands; BIN has lockstep-ctl, PACKAGE a lockstepConfig.cmake
@@ -159,6 +159,8 @@ def main() -> None:
             programs, package = (os.path.abspath(each) for each in sys.argv[1:])
             with contextlib.closing(Shell(Path(scratch), programs, package)) as shell:
                 follow(project, shell)
+            page = SOURCE / "docs/raft-operations.md"
+            subprocess.run([SOURCE / "tests/docs/run_page.sh", page, programs, project / "build"], check=True)
         compare_with_finished(project)
 
 
