@@ -1,4 +1,4 @@
-// Three processes take turns at one job. Run `invoices 1`, 2 and 3 in one folder.
+// One of three processes does a job at a time. Run `invoices 1`, 2 and 3 in one folder.
 #include "elected_job.hpp"
 
 #include <lockstep/run.hpp>
