@@ -31,7 +31,9 @@ void require_ok(const raft::group_answer& answer) {
   const exit_code code = answer.outcome_unknown             ? exit_code::outcome_unknown
                          : answer.error == errc::not_leader ? exit_code::unreachable
                                                             : exit_code::failure;
-  throw exit_error(code, answer.message());
+  const char* const advice =
+      "; no leader was found. See `status`: a leader with followers is replaced only by `transfer`";
+  throw exit_error(code, answer.message() + (code == exit_code::unreachable ? advice : ""));
 }
 
 void print_json(const json& of) { examples::write_out(examples::json_text(of, 2) + "\n"); }
