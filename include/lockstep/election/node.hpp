@@ -39,8 +39,8 @@ struct elector_options {
   // Hooks for logging. They must not throw or call the elector.
   std::function<void(const event& what, const std::string& why)> on_event;
   std::function<void(node_id leader, const suspicion& why)> on_suspicion;
-  std::function<void(const message& of)> on_received;
-  std::function<void(const message& of)> on_sent;
+  std::function<void(const message&)> on_received;
+  std::function<void(const message&)> on_sent;
 };
 
 /// A node's view of the leadership.

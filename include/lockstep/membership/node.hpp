@@ -39,8 +39,8 @@ struct node_options {
   // These hooks must not throw or call the node.
   /// Called when the list changes. This node is on the list even before it has joined.
   std::function<void(const std::vector<member>& now)> on_members;
-  std::function<void(const message& of)> on_received;
-  std::function<void(const message& of)> on_sent;
+  std::function<void(const message&)> on_received;
+  std::function<void(const message&)> on_sent;
 };
 
 /// A member of a cluster that nodes join and leave while it runs. It runs membership::core, which has the guarantees,

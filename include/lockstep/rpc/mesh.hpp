@@ -110,7 +110,7 @@ class basic_mesh {
   using channel_type = basic_channel<Env>;
   /// Handles the frames of one node in sequence, and those of different nodes concurrently. The frame is valid until
   /// the handler ends. An exception closes the connection that carried the frame.
-  using handler = std::function<awaitable<void>(node_id from, const frame_view& frame)>;
+  using handler = std::function<awaitable<void>(node_id sender, const frame_view& frame)>;
   using listener = std::function<void(const mesh_event&)>;
 
   /// `env` must outlive the mesh.

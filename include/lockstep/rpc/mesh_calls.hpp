@@ -36,9 +36,9 @@ template <environment Env>
 class basic_mesh_calls {
  public:
   /// Answers one request. `question` stays valid until the handler ends.
-  using handler = std::function<awaitable<void>(node_id from, bytes_view question, byte_buffer& answer)>;
+  using handler = std::function<awaitable<void>(node_id sender, bytes_view question, byte_buffer& answer)>;
   /// The same, with the caller's limit. Earlier releases do not state one.
-  using limited_handler = std::function<awaitable<void>(node_id from, bytes_view question, byte_buffer& answer,
+  using limited_handler = std::function<awaitable<void>(node_id sender, bytes_view question, byte_buffer& answer,
                                                         std::optional<duration> limit)>;
 
   /// Construct it before the mesh's first connection. `env` and `transport` must outlive this object, and the mesh must

@@ -79,7 +79,7 @@ template <environment Env>
 class basic_submitter {
  public:
   /// Called once with a message's outcome. It must not throw, and may call say().
-  using listener = std::function<void(const fate& of)>;
+  using listener = std::function<void(const fate& result)>;
 
   /// Starts without a session. Messages wait until run() has a route.
   /// @param env  outlives this.

@@ -21,10 +21,10 @@
 
 namespace lockstep::replicated {
 
-/// A state machine that is notified when a session ends. `by` has no payload.
+/// A state machine that is notified when a session ends. `record` has no payload.
 template <class M>
-concept session_watcher = requires(M& machine, session_id gone, const entry& by) {
-  { machine.session_ended(gone, by) } -> std::same_as<void>;
+concept session_watcher = requires(M& machine, session_id gone, const entry& record) {
+  { machine.session_ended(gone, record) } -> std::same_as<void>;
 };
 
 namespace detail {

@@ -29,7 +29,7 @@ struct compaction_options {
   std::uint64_t magic = 0x31415453'4b434f4c;  ///< "LOCKSTA1"
   /// If set, the file holds only what the state writes. This returns its position, and verifies all of it if `whole`.
   /// It throws corrupt or truncated.
-  std::function<awaitable<position>(snapshot_reader& from, bool whole)> read_own_format;
+  std::function<awaitable<position>(snapshot_reader& reader, bool whole)> read_own_format;
 };
 
 /// The result of applying a log. One of its coroutines runs at a time, and only snapshot() beside the applying.

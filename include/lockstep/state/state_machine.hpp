@@ -127,18 +127,18 @@ inline awaitable<void> read_whole(snapshot_source& source, mutable_bytes buffer)
 /// The members compare hashes of their results and snapshots (check_options). A release of the program that encodes
 /// either differently must declare a new `static constexpr unsigned version`; only equal versions are compared.
 template <class M>
-concept state_machine = requires(M& machine, const entry& next, byte_buffer& result, snapshot_sink& to,
-                                 snapshot_source& from) {
+concept state_machine = requires(M& machine, const entry& next, byte_buffer& result, snapshot_sink& sink,
+                                 snapshot_source& source) {
   { machine.apply(next, result) } -> std::same_as<void>;
-  { machine.snapshot(to) } -> std::same_as<awaitable<void>>;
-  { machine.restore(from) } -> std::same_as<awaitable<void>>;
+  { machine.snapshot(sink) } -> std::same_as<awaitable<void>>;
+  { machine.restore(source) } -> std::same_as<awaitable<void>>;
 };
 
 /// A machine whose snapshots differ between nodes, or have side effects. The members then compare what `digest(sink)`
 /// writes. It follows the rules of snapshot(); if it throws, that comparison is left out.
 template <class M>
-concept digesting_machine = requires(M& machine, snapshot_sink& to) {
-  { machine.digest(to) } -> std::same_as<awaitable<void>>;
+concept digesting_machine = requires(M& machine, snapshot_sink& sink) {
+  { machine.digest(sink) } -> std::same_as<awaitable<void>>;
 };
 
 /// A machine that keeps its state on disk. A start neither restores nor replays what it has stored, and the node calls

@@ -22,9 +22,9 @@ namespace lockstep::sim::check {
 /// may be a number, a time, or the bytes themselves. `read` copies bytes from `offset` until the buffer is full or the
 /// durable end is reached, and returns their count.
 template <class F>
-concept durable_file_source = requires(F& file, std::uint64_t offset, mutable_bytes to) {
+concept durable_file_source = requires(F& file, std::uint64_t offset, mutable_bytes buffer) {
   { file.version() } -> std::equality_comparable;
-  { file.read(offset, to) } -> std::convertible_to<std::size_t>;
+  { file.read(offset, buffer) } -> std::convertible_to<std::size_t>;
 };
 
 /// A source of durable files. `list` returns the files that have a durable name in a directory, with their names, in
