@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Three nodes of the README's lock service keep a lock when one of them is killed: replicates.sh LOCK_SERVICE
+# Three nodes of the manual's lock service keep a lock when one of them is killed: replicates.sh LOCK_SERVICE
 set -euo pipefail
 service=$(realpath "$1")
 scratch=$(mktemp -d)
