@@ -48,6 +48,29 @@ for document in $documents; do
   done
 done
 
+# These programs show how little a block needs.
+while read -r source most; do
+  lines=$(wc -l <"$source")
+  if [ "$lines" -gt "$most" ]; then
+    echo "$source has $lines lines, more than $most" >&2
+    status=1
+  fi
+done <<LIMITS
+examples/quickstart/quickstart.cpp 25
+examples/lock_service/locks.hpp 42
+examples/lock_service/lock_service.cpp 18
+examples/thermometer/thermometer.cpp 60
+examples/mirrored_log/mirrored_log.cpp 65
+examples/tickets/tickets.hpp 60
+examples/tickets/simulated_tickets.cpp 40
+examples/three_ways/guest_book.hpp 20
+examples/ordered_lines/ordered_lines.cpp 115
+examples/blocks/exchange.hpp 35
+examples/blocks/ledger.hpp 20
+examples/blocks/elected_job.hpp 25
+examples/blocks/one_port.hpp 40
+LIMITS
+
 python3 -B tests/docs/check_guarantees.py || status=1
 
 # Documents say that this state machine takes less than 150 lines.
