@@ -111,6 +111,12 @@ class basic_server {
   /// members. The purpose may also use unreserved connections. Call it before run().
   basic_server& reserve(std::string purpose, std::size_t connections);
 
+  /// Exempts the connections with this purpose from the idle_timeout. Call it before run().
+  basic_server& allow_silence(std::string purpose) {
+    entry_of(std::move(purpose)).allows_silence = true;
+    return *this;
+  }
+
   /// Accepts and serves connections until close(). Call it once.
   /// Cancellation: ends every session and connection at once; throws operation_aborted.
   awaitable<void> run();
@@ -136,6 +142,7 @@ class basic_server {
     const rpc_service* service = nullptr;
     rpc_options options;
     bool has_own_timeouts = false;
+    bool allows_silence = false;
     std::size_t reserved = 0;
     std::size_t admitted = 0;  // connections
 
@@ -363,6 +370,7 @@ awaitable<void> basic_server<Env>::serve(typename Env::stream stream) {
   try {
     (void)co_await over.handshake();
     if (service->has_own_timeouts) over.set_timeouts(service->of->idle_timeout, service->of->keepalive);
+    if (service->allows_silence) over.set_timeouts(duration(0), over.options().keepalive);
     here.in_session = true;
     ++sessions_;
     notify(server_event_kind::opened, over.peer());

@@ -20,6 +20,7 @@ class fixed_engine : public basic_engine<Env>, keepalive_log {
   void serve_on(basic_server<Env>& port) final {
     serve_member(port);
     lockstep::detail::serve_members(port, service_purpose, addresses_.size(), peer_calls_);
+    if (this->hello().idle_timeout != duration(0)) port.allow_silence(client_purpose_);  // that limit is for members
   }
   awaitable<void> run() final;
   awaitable<void> close() final;
@@ -130,6 +131,7 @@ class fixed_engine : public basic_engine<Env>, keepalive_log {
   Env& env_;
   const node_id id_;
   const std::string cluster_;
+  const std::string client_purpose_;
   const machine_access& machine_;
   const std::vector<index_t> rejected_records_;
   std::map<node_id, std::string> addresses_;

@@ -11,6 +11,7 @@ fixed_engine<Env>::fixed_engine(Env& env, Options& options, const member_options
     : env_(env),
       id_(options.id),
       cluster_(options.cluster),
+      client_purpose_(with.client_purpose),
       machine_(machine),
       rejected_records_(with.rejected_records) {
   for (const auto& [member, where] : options.members) {
