@@ -1,6 +1,7 @@
 #include "lockstep_ctl/route.hpp"
 
 #include <lockstep/env/sleep.hpp>
+#include <lockstep/rpc/server.hpp>
 
 #include "kit/exit_codes.hpp"
 
