@@ -9,8 +9,9 @@ lockstep_join_files(lockstep_examples_basics)
 add_library(lockstep_examples_common INTERFACE)
 target_link_libraries(lockstep_examples_common INTERFACE lockstep_examples_basics lockstep_compiled)
 
-add_library(lockstep_examples_json STATIC json/json_values.cpp)
+add_library(lockstep_examples_json STATIC json/json_input.cpp json/json_values.cpp json/time_text.cpp)
 target_link_libraries(lockstep_examples_json PUBLIC lockstep_examples_basics)
+lockstep_join_files(lockstep_examples_json)
 
 file(GLOB sources CONFIGURE_DEPENDS load/*.cpp)
 add_library(lockstep_examples_load STATIC ${sources})

@@ -22,9 +22,10 @@ struct arguments : group_access {
   std::string data_dir;
 
   std::string request;
-  std::string value = "{}";  ///< JSON, or "-" for standard input
+  std::optional<std::string> value;  ///< JSON, or "-" for standard input
   bool is_forced = false;
   bool is_stale = false;
+  bool shows_units = false;
   std::string topic;
   std::optional<index_t> after;
 };

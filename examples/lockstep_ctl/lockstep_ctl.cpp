@@ -140,11 +140,18 @@ class command_line {
     const auto parse = [](std::string_view text) { return parse_number(text, 0, std::numeric_limits<index_t>::max()); };
     add_parsed(watch, "--after", given_.after, parse, "INDEX",
                "Continue after this record; a restored group gives a gap");
+    add_units(watch);
   }
 
   void add_request(CLI::App& to) {
     add_option(to, "REQUEST", given_.request, "Its name or number")->type_name("NAME")->required();
-    add_option(to, "VALUE", given_.value, "Its fields; - reads them from standard input")->type_name("JSON");
+    const auto keep = [](std::string_view text) { return std::string(text); };
+    add_parsed(to, "VALUE", given_.value, keep, "JSON", "Its fields; - reads them from standard input");
+    add_units(to);
+  }
+
+  void add_units(CLI::App& to) {
+    add_flag(to, "--units", given_.shows_units, "Print durations and times with their units, as a request takes them");
   }
 
   template <class Command>

@@ -2,7 +2,9 @@
 
 #include <fmt/format.h>
 
-#include <iostream>
+#include "kit/json/json_input.hpp"
+#include "kit/logging.hpp"
+#include "kit/value_argument.hpp"
 
 namespace lockstep::ctl {
 
@@ -24,14 +26,17 @@ raft::client_options client_options_of(const arguments& given) {
   return options;
 }
 
-nlohmann::ordered_json parse_value(const std::string& text) {
+nlohmann::ordered_json parse_value(const arguments& given) {
+  constexpr std::size_t most_bytes = std::size_t{1} << 30;  // the largest request fits, with a line for each byte
   try {
-    return text == "-" ? nlohmann::ordered_json::parse(std::cin) : nlohmann::ordered_json::parse(text);
-  } catch (const nlohmann::json::exception& error) {
-    const std::string_view why = error.what();
-    throw examples::usage_error("the value is no JSON: " + std::string(why.substr(why.find("] ") + 2)));
+    return parse_json(given.value == "-" ? examples::read_bytes("-", most_bytes) : given.value.value_or("{}"),
+                      given.request);
+  } catch (const std::invalid_argument& error) {
+    throw examples::usage_error(error.what());
   }
 }
+
+void log_warning(const std::string& text) { spdlog::warn("{}", escape(text)); }
 
 const part_shape& find_request(const raft::detail::service_shape& in, service_part use, const std::string& wanted) {
   const auto label = [](const part_shape& it) {
@@ -96,10 +101,17 @@ awaitable<void> service_commands::shape() {
 
 // --- calls
 
-std::string service_commands::encode(service_part use, const nlohmann::ordered_json& value, element_order order) const {
+std::string service_commands::encode(service_part use, const nlohmann::ordered_json& value, element_order order,
+                                     const warning_handler& warn) const {
   try {
     const part_shape& request = find_request(types_, use, given_.request);
-    return static_cast<char>(request.number) + bytes_of(value, request.value, given_.request, order);
+    const std::string bytes = bytes_of(value, request.value, given_.request, order, warn);
+    if (warn && !given_.value && !request.value.parts.empty()) {
+      warn(given_.request +
+           " has no JSON, so all its fields have their defaults: give the JSON, - to read it from standard input, or "
+           "{} for the defaults");
+    }
+    return static_cast<char>(request.number) + bytes;
   } catch (const std::invalid_argument& error) {
     throw examples::usage_error(error.what());
   }
@@ -113,10 +125,10 @@ awaitable<raft::group_answer> service_commands::send(service_part use, std::stri
 }
 
 awaitable<void> service_commands::call(service_part use) {
-  const nlohmann::ordered_json value = parse_value(given_.value);
+  const nlohmann::ordered_json value = parse_value(given_);
   deadline_ = saturating_add(env_.now(), given_.timeout);  // the input may have been slow
   co_await fetch_types(given_.is_stale ? raft::any_shape_method : raft::shape_method);
-  const std::string sorted = encode(use, value, element_order::sorted);
+  const std::string sorted = encode(use, value, element_order::sorted, log_warning);
   const auto number = static_cast<std::uint8_t>(sorted.front());
   raft::group_answer answer = co_await send(use, sorted);
   if (is_undecodable(answer)) {  // a set or map may have an order of its own
@@ -142,7 +154,7 @@ awaitable<nlohmann::ordered_json> service_commands::decode(bytes_view bytes, con
   for (bool is_fresh = false;; is_fresh = true) {
     try {
       if (!type()) throw std::invalid_argument("the service announces no type for it");
-      decoded_json found = json_of(bytes, *type());
+      decoded_json found = json_of(bytes, *type(), given_.shows_units ? time_style::with_units : time_style::counts);
       if (is_fresh || !found.has_unknown_fields) co_return std::move(found.value);
     } catch (const std::invalid_argument& error) {
       if (is_fresh)

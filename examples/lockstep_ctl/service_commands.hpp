@@ -33,7 +33,7 @@ class service_commands {
   [[nodiscard]] duration left() const { return time_left(env_, deadline_); }
   [[nodiscard]] const raft::detail::shape* type_of(raft::detail::service_part is) const;
   [[nodiscard]] std::string encode(raft::detail::service_part use, const nlohmann::ordered_json& value,
-                                   element_order order) const;
+                                   element_order order, const warning_handler& warn = {}) const;
   awaitable<void> fetch_types(std::uint32_t method);
   awaitable<void> call(raft::detail::service_part use);
   awaitable<raft::group_answer> send(raft::detail::service_part use, std::string request);

@@ -37,6 +37,29 @@ class Ctl(GroupCase):
             expected = {"is_equal": True, "sample": each["value"]}
             self.assertEqual(self.answer("read", str(number), json.dumps(each["value"])), expected)
 
+    def test_a_request_without_its_json_or_its_units_works_and_warns(self) -> None:
+        def call(*arguments: str) -> tuple[Any, str]:
+            done = self.attempt(*self.ctl_command(*arguments), text='{"who": "ann", "amount": 5}')
+            self.assertEqual(done.returncode, 0, done.stderr)
+            return json.loads(done.stdout), done.stderr
+
+        self.found(1)
+        answer, warning = call("apply", "add")
+        self.assertEqual(answer, {"now": 0, "memo": "none"})
+        self.assertIn("add has no JSON", warning)
+        self.assertEqual(call("apply", "add", "{}"), (answer, ""))
+        self.assertEqual(call("read", "ended_sessions")[1], "")
+        for nothing in "", "-":
+            self.expect_failure(2, "empty", "apply", "add", nothing)
+        self.expect_failure(2, "add.who is given twice", "apply", "add", '{"who": "ann", "who": "bob"}')
+
+        times = "read", "--units", str(FIRST_SAMPLE + 5)
+        answer, warning = call(*times, json.dumps(VECTORS[5]["value"]))
+        self.assertIn("value[1] has no unit, and counts as 2m", warning)
+        sample = {"value": ["1500000001ns", "2m", "0.25s", "1700000000s"]}
+        self.assertEqual(answer, {"is_equal": True, "sample": sample})
+        self.assertEqual(call(*times, json.dumps(sample)), (answer, ""))
+
     def test_calls_over_tls_and_their_exit_codes(self) -> None:
         self.found(tls=True)
         self.assertEqual(self.answer("apply", "add", '{"amount": 5, "who": "ann"}'), {"now": 5, "memo": "none"})

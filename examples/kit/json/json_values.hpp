@@ -5,15 +5,21 @@
 
 #include <nlohmann/json.hpp>
 
+#include <functional>
 #include <string>
 
 namespace lockstep::ctl {
 
 enum class element_order : bool { sorted, as_given };  ///< in sets and maps
+enum class time_style : bool { counts, with_units };   ///< 1500, or "1500ms"
 
-/// @param path  names the value in an error. @throws invalid_argument, which names the wrong part.
+using warning_handler = std::function<void(const std::string&)>;
+
+/// @param path  names the value in an error.
+/// @param warn  is called once for each field whose duration or time has no unit.
+/// @throws invalid_argument, which names the wrong part.
 std::string bytes_of(const nlohmann::ordered_json& value, const raft::detail::shape& as, const std::string& path,
-                     element_order order);
+                     element_order order, const warning_handler& warn = {});
 
 struct decoded_json {
   nlohmann::ordered_json value;
@@ -21,6 +27,6 @@ struct decoded_json {
 };
 
 /// @throws invalid_argument: the bytes are no value of that shape.
-decoded_json json_of(bytes_view bytes, const raft::detail::shape& as);
+decoded_json json_of(bytes_view bytes, const raft::detail::shape& as, time_style times = time_style::counts);
 
 }  // namespace lockstep::ctl
