@@ -1,18 +1,65 @@
 """The Python client's encodings, without a network."""
 
+import array
+import copy
+import enum
+import importlib
+import json
+import math
+import pickle
 import random
 import re
+import sys
+import tracemalloc
 import unittest
-from datetime import datetime, timedelta, timezone
-from typing import Any
+import warnings
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from datetime import date, datetime, timedelta, timezone
+from decimal import Decimal
+from typing import Any, NamedTuple
 
 from group import SOURCE, VECTORS, from_json
-from lockstep import Client, session, values, wire
+from lockstep import Client, caller, session, values, wire
 from lockstep.shapes import Service, parse_shape
+
+numpy: Any = importlib.import_module("numpy")  # mypy would take long to read its types
+
+
+@dataclass(frozen=True, slots=True)
+class GiftCard:
+    code: Any
+
+
+class Point(NamedTuple):
+    y: int
+    x: int
+
+
+class Color(enum.Enum):
+    RED = 2
+    BLUE = "blue"
+
+
+class FineTimedelta(timedelta):
+    nanoseconds = 7
 
 
 def encode(shape: str, value: Any) -> str:
     return str(values.encode(parse_shape(shape), value, "it").hex())
+
+
+def received(shape: str, value: Any) -> Any:
+    return values.decode(parse_shape(shape), bytes.fromhex(encode(shape, value)))[0]
+
+
+def with_peak_bytes(action: Callable[[], Any]) -> tuple[Any, int]:
+    tracemalloc.start()
+    try:
+        return action(), tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
 
 
 def example_after(words: str) -> list[bytes]:
@@ -23,7 +70,11 @@ def example_after(words: str) -> list[bytes]:
 
 
 class Values(unittest.TestCase):
+    def setUp(self) -> None:
+        warnings.simplefilter("error", UserWarning)
+
     def test_the_vectors_encode_and_decode(self) -> None:
+        warnings.filterwarnings("ignore", ".* has no unit")
         for each in VECTORS:
             with self.subTest(each["shape"]):
                 shape, value = parse_shape(each["shape"]), from_json(each["value"])
@@ -70,12 +121,109 @@ class Values(unittest.TestCase):
             ("variant<a:{},u8>", {"b": 1}, "one of the keys ['a', '1']"),
             ("1/1s<i64>", timedelta(milliseconds=1500), "a multiple of 1 s"),
             ("time<ns<i64>>", datetime(2030, 1, 1), "with a time zone"),
+            ("time<ns<i64>>", date(9999, 1, 1), "it must be in the range of i64 at a unit of 1 ns"),
+            ("map<string,u8>", {"a": 1, b"a": 2}, "it must be a dict whose keys also differ"),
+            ("list<u8>", [1, True], "it[1] must be of the type u8"),
+            ("list<f32>", [1, 1e300], "it[1] must be of the type f32"),
+            ("list<i64>", numpy.array([1], "m8[ns]"), "it[0] must be of the type i64"),
+            ("list<u8>", numpy.array([1, 256]), "it[1] must be of the type u8"),
         ]:
             with self.subTest(shape), self.assertRaisesRegex(ValueError, re.escape(text)):
                 encode(shape, value)
         endless: dict[str, Any] = {"children": []}
         endless["children"].append(endless)
         self.assertRaisesRegex(ValueError, "too deeply", encode, "{children:list<up2>}", endless)
+
+    def test_values_that_no_user_meant_are_refused(self) -> None:
+        span, moment = numpy.timedelta64(5, "ns"), numpy.datetime64(5, "ns")
+        scalars = [numpy.int64(5), numpy.uint8(5), numpy.float64("nan"), numpy.True_, span, moment, None]
+        cases: dict[str, list[Any]] = {
+            "string": [*scalars, numpy.arange(3), numpy.array(["a"]), numpy.array([None]), array.array("i", [1])],
+            "i64": [numpy.True_, numpy.float32(1), span, numpy.array([1]), 10**5000, "1", None, Color.BLUE],
+            "f64": [numpy.True_, span, numpy.array([1.0]), numpy.complex64(1j), Decimal("1e999"), 10**400],
+            "bool": [numpy.int8(1), "false", None],
+            "list<u8>": [*scalars, "ab", {1: 2}, {1}, iter([1])],
+            "list<f32>": [bytes(4), memoryview(bytes(4))],
+            "array2<u8>": [b"abc"],
+            "{code:u8}": [GiftCard, (1,)],
+            "variant<cash:{}>": [GiftCard(1)],
+            "ns<i64>": ["10", "1.5ns", 1.5, True, math.inf, moment, date(2030, 1, 1), timedelta.max],
+            "1/1s<f64>": [numpy.timedelta64("NaT", "s"), numpy.timedelta64(5), numpy.timedelta64(1, "M")],
+            "time<1/1s<i64>>": [numpy.datetime64("NaT"), moment],
+        }
+        for shape, wrong in cases.items():
+            for at, value in enumerate(wrong):
+                with self.subTest(shape, at=at), self.assertRaisesRegex(ValueError, r"^it\.a must be "):
+                    encode(f"{{a:{shape}}}", {"a": value})
+
+    def test_ordinary_values_are_accepted(self) -> None:
+        for shape, value, meant in [
+            ("{code:{x:u8,y:u8}}", GiftCard(Point(y=1, x=2)), {"code": {"x": 2, "y": 1}}),
+            ("variant<u8,gift_card:{code:u8}>", GiftCard(1), {"gift_card": {"code": 1}}),
+            ("map<{code:string},u8>", {GiftCard(b"b"): 1, GiftCard("a"): 2}, [[{"code": "a"}, 2], [{"code": "b"}, 1]]),
+            ("{a:optional<u8>,b:u8,c:optional<u8>}", {"b": 1}, {"a": None, "b": 1}),
+            ("{a:optional<u8>}", {}, {}),
+            ("tuple<set<u8>,string>", [{Color.RED, 1}, Color.BLUE], [[1, 2], "blue"]),
+            ("tuple<bool,u8,f32>", [numpy.True_, numpy.array(5), numpy.float16(0.5)], [True, 5, 0.5]),
+            ("list<string>", [numpy.str_("a"), array.array("B", b"b"), memoryview(b"c-d")[::2]], ["a", "b", "cd"]),
+            ("string", memoryview(numpy.array([0x6261], "<u2")), "ab"),
+            ("list<array2<u8>>", numpy.array([[1, 2], [3, 4]], "u1").T, [[1, 3], [2, 4]]),
+            ("list<i16>", array.array("i", [-1, 2]), [-1, 2]),
+            ("set<list<u8>>", [b"\2", [numpy.int8(1), 3], bytearray()], [[], [1, 3], [2]]),
+            ("list<ns<i64>>", ["-1.5s", 0, FineTimedelta(microseconds=1)], [-1_500_000_000, 0, 1007]),
+            ("list<1/1000s<i64>>", numpy.array([10**6], "m8[2ns]"), [2]),
+            ("list<time<3600/1s<i32>>>", [date(1970, 1, 2), numpy.datetime64("1970-02"), "2h"], [24, 744, 2]),
+        ]:
+            with self.subTest(shape):
+                self.assertEqual(received(shape, value), meant)
+
+    def test_a_bare_count_or_no_field_works_and_warns_once_at_the_callers_line(self) -> None:
+        for shape, value, data, text in [
+            ("{lease:ns<u8>}", {"lease": 10}, "0a", "it.lease has no unit, and counts in 1 ns: give a timedelta"),
+            ("array2<time<1/1s<u8>>>", [numpy.int64(1), 2], "0102", "it[] has no unit, and counts in 1 s"),
+            ("{who:string}", {}, "", "it is given no field"),
+        ]:
+            with self.subTest(shape), warnings.catch_warnings(record=True) as seen:
+                warnings.simplefilter("default", UserWarning)
+                for _ in range(2):
+                    made, line = values.encode(parse_shape(shape), value, "it"), sys._getframe().f_lineno
+                self.assertEqual(made.hex(), data)
+                self.assertEqual([(each.filename, each.lineno) for each in seen], [(__file__, line)])
+                self.assertIn(text, str(seen[0].message))
+
+    def test_another_thread_warns_at_the_line_that_it_works_for(self) -> None:
+        here, line = caller.calling_line(), sys._getframe().f_lineno
+        with self.assertWarns(caller.ValueWarning) as seen, ThreadPoolExecutor(1) as pool:
+            pool.submit(caller.on_behalf_of.set, here)
+            pool.submit(encode, "ns<u8>", 1).result()
+        self.assertEqual((seen.filename, seen.lineno), (__file__, line))
+
+    def test_a_received_time_is_a_number_that_keeps_its_unit(self) -> None:
+        shape = "tuple<ns<i64>,1/1s<f64>,time<1/1s<i64>>,ns<f32>>"
+        given, counts = ["1500000001ns", "100ms", date(1970, 1, 2), math.inf], [1_500_000_001, 0.1, 86400, math.inf]
+        lease, pause, until, _ = got = received(shape, given)
+        self.assertEqual((got, set(got), repr(got)), (counts, set(counts), repr(counts)))
+        self.assertEqual((json.dumps(got), f"{lease}", lease // 10**6), (json.dumps(counts), "1500000001", 1500))
+        self.assertEqual((lease.to_timedelta(), lease.total_seconds()), (timedelta(seconds=1.5), 1.500000001))
+        self.assertEqual(until.to_datetime(), datetime(1970, 1, 2, tzinfo=timezone.utc))
+        for same in got, copy.deepcopy(got), pickle.loads(pickle.dumps(got)):
+            self.assertEqual(encode(shape, same), encode(shape, given))
+        self.assertEqual(received("tuple<1/1000s<u8>,i64>", [pause, until]), [100, 86400])
+        self.assertRaisesRegex(ValueError, "a multiple of 1 ms", encode, "1/1000s<i64>", lease)
+        self.assertWarns(UserWarning, encode, "ns<i64>", lease // 10**6)
+
+    def test_large_bytes_are_copied_once(self) -> None:
+        size = 1 << 18
+        payload = b"\xff" * size
+        for kind in "string", "list<u8>", "list<char>", f"array{size}<u8>":
+            with self.subTest(kind):
+                shape = parse_shape(f"map<u8,optional<{{code:{kind}}}>>")
+                for given in payload, bytearray(payload), memoryview(payload), numpy.frombuffer(payload, "u1"):
+                    data, peak = with_peak_bytes(lambda: values.encode(shape, {1: GiftCard(given)}))
+                    self.assertLess(peak, 1.2 * size)
+                got, peak = with_peak_bytes(lambda: values.decode(shape, data, as_bytes=True)[0][1]["code"])
+                self.assertTrue(got == payload)
+                self.assertLess(peak, 1.2 * size)
 
     def test_a_struct_may_be_shorter_or_longer_than_its_shape(self) -> None:
         data = bytes.fromhex(encode("{inner:{a:u8,b:u8},c:u8}", {"inner": {"a": 1, "b": 2}, "c": 3}))
@@ -120,6 +268,7 @@ class Values(unittest.TestCase):
         self.assertRaisesRegex(ValueError, r"use a number of \[0, 1\]", service.find, "apply", "put")
         self.assertRaisesRegex(ValueError, "is for read", service.find, "apply", "get")
         self.assertRaisesRegex(ValueError, "it has: get", service.find, "read", "got")
+        self.assertRaisesRegex(ValueError, "not True", service.find, "apply", True)
 
     def test_wrong_addresses_are_refused_at_once(self) -> None:
         for members in [], "", "host", "host:0", "host:65536", "::1:7101", "unix:", ":7101", "a..b:1":

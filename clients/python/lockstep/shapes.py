@@ -99,6 +99,8 @@ class Service:
 
     def find(self, use: str, wanted: str | int) -> Request:
         """Finds a request by its name or number. Raises ValueError unless there is exactly one."""
+        if wanted is None or isinstance(wanted, bool):  # they would equal no name, and the numbers 0 and 1
+            raise ValueError(f"a request has a name or a number, not {wanted!r}")
         named = [each for each in self.requests if wanted in (each.name or None, each.number)]
         found = [each for each in named if each.use == use]
         if len(found) == 1:

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
+import math
+import re
 import struct
+from collections import UserString
 from collections.abc import Mapping, Sequence, Set
-from datetime import datetime, timedelta, timezone
-from fractions import Fraction
 from typing import Any
 
+from . import caller, plain, times
 from .shapes import Shape
 
 _NUMBERS = {
@@ -15,11 +18,17 @@ _NUMBERS = {
     for kind, code in zip("bool char u8 u16 u32 u64 i8 i16 i32 i64 f32 f64".split(), "?BBHIQbhiqfd")
 }
 _COUNT = _NUMBERS["u32"]
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_BYTES = ("u8", "char")
 
 
 def _is_duration(shape: Shape) -> bool:
     return shape.kind == "ns" or "/" in shape.kind
+
+
+def _duration_in(shape: Shape) -> Shape | None:
+    """The type that has the unit of a duration or a time. None if the count is no number."""
+    duration = shape.parts[0] if shape.kind == "time" else shape
+    return duration if _is_duration(duration) and duration.parts[0].kind in _NUMBERS else None
 
 
 def _is_scalar(shape: Shape) -> bool:
@@ -31,18 +40,32 @@ def _labels(shape: Shape) -> list[str]:
     return [name if name and shape.names.count(name) == 1 else str(at) for at, name in enumerate(shape.names)]
 
 
+def _length(shape: Shape) -> int | None:
+    return int(shape.kind.removeprefix("array")) if shape.kind.startswith("array") else None
+
+
+def _row_format(kind: str, count: int) -> str:
+    return f"<{count}{_NUMBERS[kind].format[1:]}"
+
+
 def encode(shape: Shape, value: Any, path: str = "the value", sorts: bool = True) -> bytes:
-    """Raises ValueError, which names the wrong part. Unless it `sorts`, sets and maps keep their order."""
+    """Raises ValueError, or warns; both name the wrong part. Unless it `sorts`, sets and maps keep their order."""
+    encoder = _Encoder(sorts)
     try:
-        encoder = _Encoder(sorts)
-        return (encoder.fields if shape.kind == "struct" else encoder.value)(shape, value, path)[0]
+        pieces, _ = (encoder.request if shape.kind == "struct" else encoder.value)(shape, value, path)
     except RecursionError:
         raise ValueError(f"{path} is nested too deeply") from None
+    for text in encoder.warnings.values():
+        caller.warn(text)
+    return b"".join(pieces)
 
 
-def decode(shape: Shape, data: bytes) -> tuple[Any, bool]:
-    """Returns the value, and whether it has fields that `shape` lacks. Raises ValueError."""
-    decoder = _Decoder(data)
+def decode(shape: Shape, data: bytes | memoryview, as_bytes: bool = False) -> tuple[Any, bool]:
+    """Returns the value, and whether it has fields that `shape` lacks. Raises ValueError.
+
+    With `as_bytes`, strings, and lists and arrays of bytes, become `bytes`.
+    """
+    decoder = _Decoder(memoryview(data), as_bytes)
     try:
         value = decoder.fields(shape) if shape.kind == "struct" else decoder.value(shape)
     except RecursionError:
@@ -52,133 +75,234 @@ def decode(shape: Shape, data: bytes) -> tuple[Any, bool]:
     return value, decoder.has_skipped
 
 
-# The bytes of a value, and a key that compares as the value does in C++.
-_Encoded = tuple[bytes, Any]
+# The bytes of a value, in pieces that encode() joins once, and a key for _comparable().
+_Encoded = tuple[list[bytes | memoryview], Any]
 
 
 def _joined(prefix: bytes, parts: list[_Encoded]) -> _Encoded:
-    return prefix + b"".join(data for data, _ in parts), [key for _, key in parts]
+    return [prefix, *[piece for pieces, _ in parts for piece in pieces]], [key for _, key in parts]
+
+
+def _comparable(key: Any) -> Any:
+    """Compares as the value does in C++."""
+    if isinstance(key, list):
+        return tuple(map(_comparable, key))
+    return bytes(key) if isinstance(key, memoryview) else key
 
 
 def _wrong(path: str, wanted: str, value: Any) -> ValueError:
-    return ValueError(f"{path} must be {wanted}, not {value!r:.60}")
+    shown = type(value).__name__
+    with contextlib.suppress(ValueError):  # an int may have too many digits
+        shown = f"{value!r:.60}"
+    return ValueError(f"{path} must be {wanted}, not {shown}")
+
+
+def _count(count: int, path: str) -> bytes:
+    if count >> 32:
+        raise ValueError(f"{path} is too large")
+    return _COUNT.pack(count)
 
 
 def _sequence(value: Any, path: str, length: int | None = None) -> Sequence[Any]:
-    if not isinstance(value, Sequence) or isinstance(value, str) or length not in (None, len(value)):
+    items = value
+    if plain.is_numpy(value, "ndarray") and value.ndim:
+        items = list(value) if value.dtype.kind in "mM" else value.tolist()  # which drops the unit of a time
+    elif isinstance(value, memoryview):
+        items = value.tolist()
+    if not isinstance(items, Sequence) or isinstance(items, (str, UserString)) or length not in (None, len(items)):
         raise _wrong(path, "a list" if length is None else f"a list of {length}", value)
-    return value
+    return items
+
+
+def _elements(shape: Shape, value: Any, path: str, length: int | None = None) -> Sequence[Any]:
+    is_binary = isinstance(value, (bytes, bytearray)) or (isinstance(value, memoryview) and value.format == "B")
+    if is_binary and any(part.kind not in (*_BYTES, "i8") for part in shape.parts):  # each byte would become a number
+        raise _wrong(path, "a list", value)
+    return _sequence(value, path, length)
+
+
+def _number(kind: str, value: Any, path: str) -> _Encoded:
+    number = plain.scalar_of(value)
+    is_unfit = type(number) not in (int, float) and (plain.is_numpy_time(number) or plain.is_numpy(number, "ndarray"))
+    if isinstance(number, bool) == (kind == "bool") and not is_unfit:
+        try:
+            data = _NUMBERS[kind].pack(number)
+            (packed,) = _NUMBERS[kind].unpack(data)
+            if not math.isinf(packed) or packed == number:  # a Decimal overflows silently
+                return [data], packed
+        except (struct.error, OverflowError, TypeError):
+            pass
+    raise _wrong(path, f"of the type {kind}", value)
+
+
+def _numbers(kind: str, items: Sequence[Any], path: str) -> _Encoded:
+    """Visits each element only if one has an unusual type, or does not fit."""
+    row = struct.Struct(_row_format(kind, len(items)))
+    data = None
+    usual: set[type] = {bool} if kind == "bool" else {int, float}
+    if set(map(type, items)) <= usual:
+        with contextlib.suppress(struct.error, OverflowError):
+            data = row.pack(*items)
+    if data is None:
+        items = [_number(kind, item, f"{path}[{at}]")[1] for at, item in enumerate(items)]
+        data = row.pack(*items)
+    return [data], data if kind in _BYTES else list(items)
+
+
+def _string(value: Any, path: str) -> _Encoded:
+    text = value if isinstance(value, (str, bytes)) else plain.scalar_of(value)
+    data: bytes | memoryview | None
+    try:
+        if isinstance(text, str):
+            data = text.encode("utf-8", "surrogateescape")
+        else:
+            data = plain.flat(text) if isinstance(text, memoryview) else plain.bytes_of(text)
+    except ValueError:
+        data = None
+    if data is None:
+        raise _wrong(path, "a str or bytes", value)
+    return [_count(len(data), path), data], data
 
 
 class _Encoder:
     def __init__(self, sorts: bool) -> None:
         self._sorts = sorts
+        self.warnings: dict[Shape, str] = {}
+
+    def request(self, shape: Shape, value: Any, path: str) -> _Encoded:
+        made = self._fields(shape, value, path)
+        if not made[1] and any(part.kind != "optional" for part in shape.parts):
+            self.warnings[shape] = f"{path} is given no field, so all have their defaults: {', '.join(_labels(shape))}"
+        return made
 
     def value(self, shape: Shape, value: Any, path: str) -> _Encoded:
         kind = shape.kind
         if kind in _NUMBERS:
-            return self._number(kind, value, path), value
+            return _number(kind, value, path)
         if kind == "string":
-            return self._string(value, path)
+            return _string(value, path)
         if kind == "struct":
-            data, key = self.fields(shape, value, path)
-            return _COUNT.pack(len(data)) + data, key
+            pieces, key = self._fields(shape, value, path)
+            return [_count(sum(map(len, pieces)), path), *pieces], key
         if kind == "void":
             if value is not None:
                 raise _wrong(path, "None", value)
-            return b"", 0
+            return [], 0
         if kind == "optional":
             return self._optional(shape.parts[0], value, path)
         if kind == "variant":
             return self._variant(shape, value, path)
         if kind == "time" or _is_duration(shape):
-            return self.value(shape.parts[0], self._count_of(shape, value, path), path)
-        if kind in ("list", "set", "map"):
-            return self._container(shape, value, path)
-        length = len(shape.parts) if kind == "tuple" else int(kind.removeprefix("array"))
-        items = _sequence(value, path, length)
-        return _joined(b"", self._each(shape.parts if kind == "tuple" else shape.parts * length, items, path))
+            return self._timed(shape, plain.scalar_of(value), path)
+        if kind == "set":
+            return self._set(shape, value, path)
+        if kind == "map":
+            return self._map(shape, value, path)
+        if kind == "tuple":
+            return _joined(b"", self._each(shape.parts, _elements(shape, value, path, len(shape.parts)), path))
+        return self._list(shape, value, path)
 
-    def fields(self, shape: Shape, value: Any, path: str) -> _Encoded:
-        if not isinstance(value, Mapping):
-            raise _wrong(path, "a dict", value)
+    def _fields(self, shape: Shape, value: Any, path: str) -> _Encoded:
+        given = plain.fields_of(value)
+        if given is None:
+            raise _wrong(path, "a dict, a dataclass or a named tuple", value)
         labels = _labels(shape)
-        for name in value:
+        for name in given:
             if name not in labels:
                 raise ValueError(f"{path} has no field {name!r}; it has: {', '.join(labels) or 'none'}")
-        given = labels[: len(value)]
-        for name in given:
-            if name not in value:
-                raise ValueError(f"{path}.{name} is missing; only the last fields may be left out")
-        return _joined(b"", [self.value(part, value[name], f"{path}.{name}") for name, part in zip(given, shape.parts)])
+        while labels and labels[-1] not in given:
+            labels.pop()
+        parts = []
+        for name, part in zip(labels, shape.parts):
+            if name not in given and part.kind != "optional":
+                raise ValueError(f"{path}.{name} is missing; only optional fields and the last ones may be left out")
+            parts.append(self.value(part, given.get(name), f"{path}.{name}"))
+        return _joined(b"", parts)
 
     def _each(self, shapes: list[Shape], items: Sequence[Any], path: str) -> list[_Encoded]:
         return [self.value(shape, item, f"{path}[{at}]") for at, (shape, item) in enumerate(zip(shapes, items))]
 
-    @staticmethod
-    def _number(kind: str, value: Any, path: str) -> bytes:
-        if isinstance(value, bool) == (kind == "bool"):
-            try:
-                return _NUMBERS[kind].pack(value)
-            except (struct.error, OverflowError):
-                pass
-        raise _wrong(path, f"of the type {kind}", value)
-
-    @staticmethod
-    def _string(value: Any, path: str) -> _Encoded:
-        try:
-            data = value.encode("utf-8", "surrogateescape") if isinstance(value, str) else bytes(memoryview(value))
-        except (TypeError, UnicodeError):
-            raise _wrong(path, "a str or bytes", value) from None
-        return _COUNT.pack(len(data)) + data, data
-
     def _optional(self, inner: Shape, value: Any, path: str) -> _Encoded:
         if value is None:
-            return b"\0", []
+            return [b"\0"], []
         if inner.kind == "optional":
             value = _sequence(value, path, 1)[0]
         return _joined(b"\1", [self.value(inner, value, path)])
 
     def _variant(self, shape: Shape, value: Any, path: str) -> _Encoded:
         labels = _labels(shape)
-        if not isinstance(value, Mapping) or len(value) != 1 or next(iter(value)) not in labels:
-            raise _wrong(path, f"a dict with one of the keys {labels}", value)
-        ((label, inner),) = value.items()
+        chosen = value
+        if not isinstance(value, Mapping) and plain.fields_of(value) is not None:
+            name = type(value).__name__.replace("_", "").lower()
+            chosen = {label: value for label in labels if label.replace("_", "").lower() == name}
+        if not isinstance(chosen, Mapping) or len(chosen) != 1 or next(iter(chosen)) not in labels:
+            raise _wrong(path, f"a dict with one of the keys {labels}, or a dataclass of such a name", value)
+        ((label, inner),) = chosen.items()
         at = labels.index(label)
-        data, key = self.value(shape.parts[at], inner, f"{path}.{label}")
-        return bytes([at]) + data, [at, key]
+        pieces, key = self.value(shape.parts[at], inner, f"{path}.{label}")
+        return [bytes([at]), *pieces], [at, key]
 
-    @staticmethod
-    def _count_of(shape: Shape, value: Any, path: str) -> Any:
-        if shape.kind == "time":
-            if isinstance(value, datetime) and value.utcoffset() is None:
-                raise _wrong(path, "a datetime with a time zone", value)
-            return value - _EPOCH if isinstance(value, datetime) else value
-        if not isinstance(value, timedelta):
-            return value
-        unit = Fraction(1, 10**9) if shape.kind == "ns" else Fraction(shape.kind[:-1])
-        count = Fraction(value // timedelta(microseconds=1), 10**6) / unit
-        if shape.parts[0].kind.startswith("f"):
-            return float(count)
-        if count.denominator != 1:
-            raise _wrong(path, f"a multiple of {unit} s", value)
-        return count.numerator
+    def _timed(self, shape: Shape, value: Any, path: str) -> _Encoded:
+        is_time = shape.kind == "time"
+        duration = _duration_in(shape)
+        if duration is None:
+            return self.value(shape.parts[0], value, path)
+        kind, unit = duration.parts[0].kind, times.unit_of(duration.kind)
+        if isinstance(value, float) and (math.isinf(value) or (math.isnan(value) and isinstance(value, times.Count))):
+            return _number(kind, value, path)  # the same in every unit
+        seconds = times.seconds_in(value, is_time)
+        if seconds is None:
+            wanted = "a datetime with a time zone" if is_time else 'a timedelta, or a text such as "10s"'
+            try:
+                made = _number(kind, value, path)
+            except ValueError:
+                raise _wrong(path, wanted, value) from None
+            if value != 0 and shape not in self.warnings:
+                field = re.sub(r"\[\d+]", "[]", path)  # Python shows and remembers each distinct text
+                self.warnings[shape] = f"{field} has no unit, and counts in {times.name_of(unit)}: give {wanted}"
+            return made
+        count = seconds / unit
+        if count.denominator != 1 and not kind.startswith("f"):
+            raise _wrong(path, f"a multiple of {times.name_of(unit)}", value)
+        try:
+            return _number(kind, count.numerator if count.denominator == 1 else count, path)
+        except ValueError:
+            raise _wrong(path, f"in the range of {kind} at a unit of {times.name_of(unit)}", value) from None
 
-    def _container(self, shape: Shape, value: Any, path: str) -> _Encoded:
-        if shape.kind == "map":
-            pairs = list(value.items()) if isinstance(value, Mapping) else _sequence(value, path)
-            parts = self._each([Shape("tuple", shape.names, shape.parts)] * len(pairs), pairs, path)
-        else:
-            items = list(value) if shape.kind == "set" and isinstance(value, Set) else _sequence(value, path)
-            parts = self._each(shape.parts * len(items), items, path)
-        if self._sorts and shape.kind != "list":
-            parts.sort(key=lambda part: [part[1][0] if shape.kind == "map" else part[1]])
-        return _joined(_COUNT.pack(len(parts)), parts)
+    def _list(self, shape: Shape, value: Any, path: str) -> _Encoded:
+        kind, length = shape.parts[0].kind, _length(shape)
+        view = plain.bytes_of(value) if kind in _BYTES else None
+        if view is not None and length in (None, len(view)):
+            return [_count(len(view), path) if length is None else b"", view], view
+        items = _elements(shape, value, path, length)
+        prefix = _count(len(items), path) if length is None else b""
+        if kind not in _NUMBERS:
+            return _joined(prefix, self._each(shape.parts * len(items), items, path))
+        pieces, key = _numbers(kind, items, path)
+        return [prefix, *pieces], key
+
+    def _set(self, shape: Shape, value: Any, path: str) -> _Encoded:
+        items = list(value) if isinstance(value, Set) else _elements(shape, value, path)
+        parts = self._each(shape.parts * len(items), items, path)
+        if self._sorts:
+            parts.sort(key=lambda part: [_comparable(part[1])])
+        return _joined(_count(len(parts), path), parts)
+
+    def _map(self, shape: Shape, value: Any, path: str) -> _Encoded:
+        pairs = list(value.items()) if isinstance(value, Mapping) else _sequence(value, path)
+        parts = self._each([Shape("tuple", shape.names, shape.parts)] * len(pairs), pairs, path)
+        keys = [_comparable(key) for _, (key, _) in parts]
+        if isinstance(value, Mapping) and len(set(keys)) != len(keys):  # such as "a" and b"a"
+            raise _wrong(path, "a dict whose keys also differ in C++", value)
+        if self._sorts:
+            parts = [parts[at] for at in sorted(range(len(parts)), key=keys.__getitem__)]
+        return _joined(_count(len(parts), path), parts)
 
 
 class _Decoder:
-    def __init__(self, data: bytes) -> None:
+    def __init__(self, data: memoryview, as_bytes: bool) -> None:
         self._data = data
+        self._as_bytes = as_bytes
         self._at = 0
         self._end = len(data)  # of the innermost struct
         self.has_skipped = False
@@ -191,7 +315,8 @@ class _Decoder:
         if kind in _NUMBERS:
             return _NUMBERS[kind].unpack(self._take(_NUMBERS[kind].size))[0]
         if kind == "string":
-            return self._take(self._count()).decode("utf-8", "surrogateescape")
+            data = self._take(self._count())
+            return bytes(data) if self._as_bytes else str(data, "utf-8", "surrogateescape")
         if kind == "struct":
             size = self._count()
             outer, self._end = self._end, self._at + size
@@ -209,15 +334,17 @@ class _Decoder:
             at = self._choice(len(shape.parts))
             return {_labels(shape)[at]: self.value(shape.parts[at])}
         if kind == "time" or _is_duration(shape):
-            return self.value(shape.parts[0])
+            duration = _duration_in(shape)
+            if duration is None:
+                return self.value(shape.parts[0])
+            return times.counted(self.value(duration.parts[0]), duration.kind, kind == "time")
         if kind == "tuple":
             return [self.value(part) for part in shape.parts]
         if kind == "map":
             pairs = [[self.value(part) for part in shape.parts] for _ in range(self._count())]
             found = {key: mapped for key, mapped in pairs} if _is_scalar(shape.parts[0]) else None
             return found if found is not None and len(found) == len(pairs) else pairs
-        count = int(kind.removeprefix("array")) if kind.startswith("array") else self._count()
-        return [self.value(shape.parts[0]) for _ in range(count)]
+        return self._list(shape)
 
     def fields(self, shape: Shape) -> dict[str, Any]:
         found = {}
@@ -227,7 +354,17 @@ class _Decoder:
         self.has_skipped |= bool(self._take(self.left()))
         return found
 
-    def _take(self, size: int) -> bytes:
+    def _list(self, shape: Shape) -> Any:
+        kind, length = shape.parts[0].kind, _length(shape)
+        count = self._count() if length is None else length
+        if kind not in _NUMBERS:
+            return [self.value(shape.parts[0]) for _ in range(count)]
+        data = self._take(count * _NUMBERS[kind].size)
+        if kind not in _BYTES:
+            return list(struct.unpack(_row_format(kind, count), data))
+        return bytes(data) if self._as_bytes and shape.kind != "set" else data.tolist()
+
+    def _take(self, size: int) -> memoryview:
         if size > self.left():
             raise ValueError("the value ends early")
         self._at += size
