@@ -16,7 +16,8 @@ endif()
 target_link_libraries(sample_service PRIVATE lockstep::program)
 target_compile_definitions(sample_service PRIVATE SAMPLE_HAS_PROGRAM)
 lockstep_part_needs(clients sample_service lock_service lockstep-ctl lockstep-log)
-foreach(topic IN ITEMS values calls failover ctl identity load engines program formats)
+foreach(topic IN ITEMS values calls failover ctl identity load engines program formats interrupts processes network
+                       asyncio)
   add_test(NAME clients.${topic} COMMAND "${LOCKSTEP_SYSTEM_PYTHON}" -B "${CMAKE_CURRENT_SOURCE_DIR}/test_${topic}.py")
   set_tests_properties(clients.${topic} PROPERTIES LABELS e2e.clients TIMEOUT 600 COST 20
                                                    ENVIRONMENT "LOCKSTEP_BIN=${PROJECT_BINARY_DIR}/bin")

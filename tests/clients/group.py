@@ -81,6 +81,23 @@ class GroupCase(Case):
         self.addCleanup(made.close)
         return made
 
+    def behind_proxy(self, tls: bool = False, release: str = "new", **options: Any) -> tuple[Any, "Proxy"]:
+        self.found(0, tls=tls)
+        self.addresses = ["unix:1.socket"]  # relative, so that the client cannot go around the proxy
+        self.start(1, release)
+        proxy = Proxy(self, self.root / "1.socket")
+        client = self.client([proxy.address], tls=self.tls("ann") if tls else None, **options)
+        client.apply("add", who="ann", amount=1)
+        proxy.carried = proxy.connections = 0
+        return client, proxy
+
+    def python(self, script: str) -> str:
+        self.environment["PYTHONPATH"] = str(SOURCE / "clients/python")
+        (self.root / "script.py").write_text(script)
+        done = self.attempt(sys.executable, "-B", "-Wd", "-Wignore:This process", "script.py")
+        self.assertEqual((done.returncode, done.stderr), (0, ""), done.stderr)
+        return str(done.stdout)
+
     def check_vectors(self) -> None:
         client = self.client()
         announced = re.findall(r"^read 1\d\d compare:(\S+)", client.shape(), re.M)

@@ -2,7 +2,7 @@
 
 import re
 import signal
-import sys
+from dataclasses import make_dataclass
 from unittest import mock
 
 from group import FIRST_SAMPLE, SOURCE, GroupCase, Proxy, main, until
@@ -10,12 +10,6 @@ import lockstep
 
 
 class Calls(GroupCase):
-    def python(self, script: str) -> str:
-        self.environment["PYTHONPATH"] = str(SOURCE / "clients/python")
-        done = self.attempt(sys.executable, "-B", "-Wd", "-Wignore:This process", "-c", script)
-        self.assertEqual((done.returncode, done.stderr), (0, ""))
-        return str(done.stdout)
-
     def test_the_five_lines_of_the_readme(self) -> None:
         script = re.findall(r"```python\n(.*?)```", (SOURCE / "clients/python/README.md").read_text(), re.S)[0]
         self.assertLessEqual(len(script.splitlines()), 5)
@@ -46,6 +40,54 @@ class Calls(GroupCase):
         self.assertEqual(client.read("get", who="ann"), 0)
         client.close()
         self.assertRaisesRegex(lockstep.Refused, "closed", client.read, "get", who="ann")
+
+    def test_a_dataclass_names_its_request(self) -> None:
+        self.found(1)
+        client, add = self.client(), make_dataclass("Add", ["who", "amount"])("ann", 1)
+        answers = [client.apply(add), client.apply(add, timeout=60), client.apply("add", add)]
+        self.assertEqual([each["now"] for each in answers], [1, 2, 3])
+        self.assertEqual(client.read(make_dataclass("EndedSessions", [])()), [])
+        self.assertRaisesRegex(ValueError, "no request 'Other'", client.apply, make_dataclass("Other", [])())
+        self.assertRaises(TypeError, client.apply, add, amount=2)
+
+    def test_a_call_has_its_own_limit_and_a_field_may_be_named_timeout(self) -> None:
+        self.found(1)
+        client = self.client(timeout=10**6)
+        self.assertRaisesRegex(ValueError, "with_timeout", client.read, "get", who="ann", timeout=1)
+        self.assertRaises(ValueError, client.read, "get", {"who": "ann"}, timeout=0)
+        client._parts().announced.adopt(client.shape().replace("amount", "timeout").encode())
+        self.assertEqual(client.with_timeout(60).apply("add", who="ann", timeout=7)["now"], 7)
+        self.assertEqual(client.apply("add", {"who": "ann", "timeout": 1}, timeout=60)["now"], 8)
+        self.assertEqual(client.read("ended_sessions"), [])
+        self.kill(1)
+        self.assertRaises(lockstep.Unavailable, client.read, "get", {"who": "ann"}, timeout=0.1)
+        self.assertRaises(lockstep.Unavailable, client.with_timeout(0.1).apply, "fill", bytes=1)
+        self.assertEqual(client.timeout, 10**6)
+
+    def test_a_vector_of_bytes_may_arrive_as_bytes(self) -> None:
+        self.found(1)
+        for as_bytes, answer in (False, [120, 120]), (True, b"xx"):
+            client = self.client(as_bytes=as_bytes)
+            client._parts().announced.adopt(b"apply 2 fill:{bytes:u32} list<u8>")
+            self.assertEqual(client.apply("fill", bytes=2), answer)
+
+    def test_a_large_string_is_copied_once(self) -> None:
+        self.found(1)
+        script = f"""
+import lockstep, tracemalloc
+it, large = lockstep.Client('sample', {self.addresses}, timeout=60), bytes(2_000_000)
+watch = it.watch()
+next(watch)
+it.apply('add', who='ann', amount=1, memo=large)
+for call in (lambda: it.apply(3, large), lambda: it.read('get', who=large), lambda: it.apply('fill', bytes=len(large)),
+             lambda: next(watch)):
+    tracemalloc.start()
+    result = call()
+    kept, peak = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    print(round(peak / len(large)))
+"""
+        self.assertEqual(self.python(script).split(), ["1", "1", "2", "2"])  # 2: the frame, and the result
 
     def test_a_command_whose_answer_is_lost_is_applied_once(self) -> None:
         # The member announces a relative path, so this process reaches it only by the addresses that it is given.

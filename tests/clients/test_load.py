@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
 
-from group import GroupCase, Proxy, until
+from group import GroupCase, until
 import lockstep
 from lockstep.admission import Admission
 from lockstep.connection import HANDLER, Connection, Failure
@@ -16,16 +16,6 @@ from lockstep.route import BUSY, PROPOSE
 
 
 class Load(GroupCase):
-    def behind_proxy(self, tls: bool = False, **options: Any) -> tuple[Any, Proxy]:
-        self.found(0, tls=tls)
-        self.addresses = ["unix:1.socket"]  # relative, so that the client cannot go around the proxy
-        self.start(1)
-        proxy = Proxy(self, self.root / "1.socket")
-        client = self.client([proxy.address], tls=self.tls("ann") if tls else None, **options)
-        client.apply("add", who="ann", amount=1)
-        proxy.carried = proxy.connections = 0
-        return client, proxy
-
     def test_a_slow_request_and_its_slow_answer_travel_once(self) -> None:
         client, proxy = self.behind_proxy(tls=True)
         proxy.bytes_per_second = 200_000

@@ -1,12 +1,17 @@
 """A client of any lockstep service. It learns the requests and their types from the members."""
 
-from .client import Client, Reading
-from .connection import tls_context
+from .aio import AsyncClient, AsyncWatch
+from .caller import ValueWarning
+from .client import Client
 from .errors import AnswerLost, Error, OutcomeUnknown, Overloaded, Refused, Rejected, Unavailable
+from .invocation import Reading
+from .tls import tls_context
 from .watch import Change, Gap, Watch
 
 __all__ = [
     "AnswerLost",
+    "AsyncClient",
+    "AsyncWatch",
     "Change",
     "Client",
     "Error",
@@ -17,6 +22,7 @@ __all__ = [
     "Refused",
     "Rejected",
     "Unavailable",
+    "ValueWarning",
     "Watch",
     "tls_context",
 ]

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import math
-import threading
 import time
-from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from .calls import Call, Claims, Line
 from .errors import Overloaded
+
+BEHIND_OTHERS = "the earlier calls of this client take too long; nothing was changed"
 
 _LEAST_COST = 8 << 10  # of a call, so that the number of small calls is bounded too
 _LEAST_WINDOW, _MOST_WINDOW = 128 << 10, 32 << 20
@@ -28,10 +29,9 @@ class Admission:
     """A window that keeps a call's time near twice the shortest one, plus 200 ms. Thread-safe."""
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
-        self._waiting: deque[threading.Condition] = deque()
+        self._waiting = Line()
         self._window: float = _LEAST_WINDOW
-        self._in_flight = 0
+        self._in_flight: Claims[int] = Claims()
         self._shortest = math.inf
         self._last_seconds = 0.0
         self._usual_seconds = 0.0  # the shorter of two rounds of calls, because a pause may delay all of one
@@ -40,41 +40,39 @@ class Admission:
     @contextlib.contextmanager
     def enter(self, request_bytes: int, deadline: float) -> Iterator[Ticket]:
         """Waits for the call's turn. Raises Overloaded once it could no longer finish."""
-        ticket = Ticket()
-        with self._lock:
-            if self._waiting or self._in_flight >= self._window:
-                self._wait(deadline)
-            cost = max(request_bytes + self._last_answer_bytes, _LEAST_COST)
-            self._in_flight += cost
-            load, round_before = self._in_flight, self._last_seconds
+        ticket, call = Ticket(), Call.current()
+        if self._waiting or not self._has_room():
+            with self._turn(deadline) as is_in_time:
+                if not is_in_time:
+                    raise Overloaded(BEHIND_OTHERS)
+                self._in_flight[call] = self._cost(request_bytes)
+        else:
+            self._in_flight[call] = self._cost(request_bytes)
+        load, round_before = self._load_of_others() + self._cost(request_bytes), self._last_seconds
         try:
             yield ticket
         finally:
-            with self._lock:
-                self._in_flight -= cost
-                if ticket.seconds is not None:
-                    self._last_answer_bytes = ticket.answer_bytes
-                    self._usual_seconds = min(ticket.seconds, round_before)
-                    self._learn(load, ticket.seconds)
-                self._wake_next()
+            if ticket.seconds is not None:
+                self._last_answer_bytes = ticket.answer_bytes
+                self._usual_seconds = min(ticket.seconds, round_before)
+                self._learn(load, ticket.seconds)
+            self._in_flight.pop(call, None)
+            self._waiting.wake_first()
 
-    def _wait(self, deadline: float) -> None:
+    def _turn(self, deadline: float) -> contextlib.AbstractContextManager[bool]:
         limit = deadline - time.monotonic()
-        mine = threading.Condition(self._lock)
-        self._waiting.append(mine)
-        try:
-            while (left := deadline - time.monotonic() - min(2 * self._usual_seconds, limit * 0.9)) > 0:
-                if self._waiting[0] is mine and self._in_flight < self._window:
-                    return
-                mine.wait(min(left, threading.TIMEOUT_MAX))
-            raise Overloaded("the earlier calls of this client take too long; nothing was changed")
-        finally:
-            self._waiting.remove(mine)
-            self._wake_next()
+        return self._waiting.turn(
+            lambda: deadline - time.monotonic() - min(2 * self._usual_seconds, limit * 0.9), self._has_room
+        )
 
-    def _wake_next(self) -> None:
-        if self._waiting:
-            self._waiting[0].notify()
+    def _cost(self, request_bytes: int) -> int:
+        return max(request_bytes + self._last_answer_bytes, _LEAST_COST)
+
+    def _load_of_others(self) -> int:
+        return sum([cost for call, cost in self._in_flight.valid() if not call.is_on_this_thread()])
+
+    def _has_room(self) -> bool:
+        return self._load_of_others() < self._window
 
     def _learn(self, load: int, seconds: float) -> None:
         self._last_seconds = seconds

@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import math
-import os
-import socket
 import ssl
 import struct
 import time
 from typing import Any
 
 from . import wire
-from .wire import Frame, Hello, Malformed
+from .calls import CHECK_SECONDS, check_cancellation
+from .names import Names
+from .stream import Expired, Silent, Stream, time_left
+from .wire import Bytes, Frame, Hello, Malformed, Pieces
 
-REQUEST, REPLY, FAILURE, ITEM, END, CANCEL, CREDIT, GOODBYE = range(1, 9)
+KEEPALIVE, REQUEST, REPLY, FAILURE, ITEM, END, CANCEL, CREDIT, GOODBYE = range(9)
 HANDLER, UNKNOWN_METHOD, OVERLOADED, CLOSING, INTERRUPTED = range(1, 6)
 
 SILENCE_SECONDS = 2.0
+KEEPALIVE_SECONDS = 1.0
+BROKEN = (ConnectionError, Expired, Malformed)  # not OSError: a signal handler may raise TimeoutError
 
+_CHUNK_BYTES = 1 << 16
 _PROBE_METHOD = 0xFFFFFFFF
 _PROBE_SLOT = 1
 _PROBE_SECONDS = 0.5
@@ -28,14 +32,10 @@ class NotAdmitted(Exception):
     """The member and this client do not accept each other. A retry will not change that."""
 
 
-class Silent(ConnectionError):
-    """The member has neither sent nor taken a byte for too long."""
-
-
 class Failure(Exception):
     """The member has ended a call with a failure."""
 
-    def __init__(self, payload: bytes) -> None:
+    def __init__(self, payload: Bytes) -> None:
         if len(payload) < 8:
             raise Malformed("a failure is malformed")
         self.cause: int = payload[0]
@@ -44,24 +44,9 @@ class Failure(Exception):
         super().__init__(printable(payload[8:]) or causes.get(self.cause, "the call was interrupted"))
 
 
-def printable(text: bytes) -> str:
+def printable(text: Bytes) -> str:
     """A peer's text for an error message, in which a terminal finds no commands."""
-    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text.decode("utf-8", "replace"))
-
-
-def tls_context(
-    certificate: str | os.PathLike[str], key: str | os.PathLike[str], authority: str | os.PathLike[str]
-) -> ssl.SSLContext:
-    """Loads the three PEM files of docs/tls.md. Raises OSError."""
-    for each in (certificate, key, authority):
-        os.stat(each)  # the errors of ssl name no file
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.check_hostname = False  # a member's certificate names its node, which the connection checks
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    context.load_cert_chain(certificate, key)
-    context.load_verify_locations(authority)
-    return context
+    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in str(text, "utf-8", "replace"))
 
 
 def parse_address(text: str) -> str | tuple[str, int]:
@@ -77,59 +62,62 @@ def parse_address(text: str) -> str | tuple[str, int]:
     return host, int(port)
 
 
-def _time_left(deadline: float) -> float:
-    left = deadline - time.monotonic()
-    if left <= 0:
-        raise TimeoutError("timed out")
-    return left
-
-
 class Connection:
-    """Its functions raise OSError or Malformed. Only a TimeoutError of receive() leaves it usable."""
+    """Its functions raise one of BROKEN. Only Expired from receive() leaves it usable."""
 
-    def __init__(self, address: str, cluster: bytes, tls: ssl.SSLContext | None, deadline: float) -> None:
+    def __init__(
+        self, address: str, cluster: bytes, tls: ssl.SSLContext | None, deadline: float, names: Names | None = None
+    ) -> None:
         self.patience = SILENCE_SECONDS  # the seconds of silence after which it fails
         self.node = 0  # the member's id
-        self.may_lead = True  # unless it has said otherwise
+        self.may_lead = self.has_leader = True  # unless it has said otherwise
         self.address = address
         self.group = 0  # the member's group id, once the route has asked for it
         self.lacks_group = False  # rather than being of a release that does not name it
         self._received = bytearray()
         self._quiet = 0.0  # the seconds since the last sign of life
         self._has_probed = False  # in that time
-        self._checked = time.monotonic()
+        self._checked = self._written = time.monotonic()
         self._generation = 0
         self._is_ending = False
-        where = parse_address(address)
-        if isinstance(where, str):
-            self._socket = socket.socket(socket.AF_UNIX)
-        else:
-            self._socket = socket.create_connection(where, min(self.patience, _time_left(deadline)))
+        where, names = parse_address(address), names or Names()
+        self._stream = Stream(names.endpoints(where, deadline))
         try:
-            self._open(where, tls, deadline)
+            self._stream.connect(self.patience, deadline)
+            if tls:
+                self._stream.encrypt(tls, None if isinstance(where, str) else where[0], self.patience, deadline)
             self._shake_hands(cluster, deadline)
+            names.prefer(self._stream.endpoint)
         except BaseException as error:
             self.close()
-            is_alert = isinstance(error, ssl.SSLError) and "ALERT" in (getattr(error, "reason", None) or "")
-            if is_alert or isinstance(error, (ssl.SSLCertVerificationError, Malformed)):
+            names.avoid(self._stream.endpoint)
+            cause = error.__cause__
+            is_alert = isinstance(cause, ssl.SSLError) and "ALERT" in (getattr(cause, "reason", None) or "")
+            if is_alert or isinstance(cause, ssl.SSLCertVerificationError) or isinstance(error, Malformed):
                 raise NotAdmitted(str(error)) from None
             raise
 
     def close(self) -> None:
-        self._socket.close()
+        self._stream.close()
 
     def is_reusable(self) -> bool:
-        """Between calls a member sends only late signs of life, or ends the connection."""
+        """Between calls a member sends only signs of life. The end of the connection may follow many of them."""
         try:
-            self._read_some(0)
-            return self._take_answer() is None and not self._is_ending and not self._received
-        except (OSError, Malformed):
-            return False
+            while self._take_answer() is None and not self._is_ending:
+                if not self._read_some(0):
+                    return True
+        except BROKEN:
+            pass
+        return False
 
-    def call(self, method: int, arguments: bytes, deadline: float) -> bytes:
+    def keep_alive(self) -> None:
+        if time.monotonic() >= self._written + KEEPALIVE_SECONDS:
+            self.send(Frame(KEEPALIVE, 0), math.inf)
+
+    def call(self, method: int, arguments: bytes, deadline: float) -> Bytes:
         return self.reply(self.request(method, arguments, deadline), deadline)
 
-    def reply(self, call_id: int, deadline: float) -> bytes:
+    def reply(self, call_id: int, deadline: float) -> Bytes:
         """Also raises Failure, which leaves the connection usable."""
         frame = self.receive(deadline)
         if frame.id != call_id or frame.kind not in (REPLY, FAILURE):
@@ -138,13 +126,16 @@ class Connection:
             raise Failure(frame.payload)
         return frame.payload
 
-    def request(self, method: int, arguments: bytes, deadline: float, credit: int = 0, slot: int = 0) -> int:
+    def request(self, method: int, arguments: Pieces, deadline: float, credit: int = 0, slot: int = 0) -> int:
         """Returns the id. With `credit` it opens a stream. If it raises, the member has no whole request."""
         self._generation += 1
         call_id = self._generation << 16 | slot
-        left_ms = _time_left(deadline) * 1000
+        left_ms = time_left(deadline) * 1000
         limit_ms = max(1, int(left_ms)) if left_ms < 0xFFFFFFFF else 0
-        self.send(Frame(REQUEST, call_id, struct.pack("<III", method, limit_ms, credit) + arguments), deadline)
+        payload = (struct.pack("<III", method, limit_ms, credit), *wire.pieces_of(arguments))
+        *prefixes, last = wire.encode_header(REQUEST, call_id, *payload), *payload
+        self._write(b"".join([*prefixes, last[:_CHUNK_BYTES]]), deadline)
+        self._write(memoryview(last)[_CHUNK_BYTES:], deadline)
         return call_id
 
     def send(self, frame: Frame, deadline: float) -> None:
@@ -156,31 +147,30 @@ class Connection:
                 self._has_probed = True
                 self.request(_PROBE_METHOD, b"", math.inf, slot=_PROBE_SLOT)
             else:
+                self.keep_alive()
                 self._wait_for_bytes(deadline)
         return frame
 
     def _take_answer(self) -> Frame | None:
-        while frame := wire.take_frame(self._received):
+        while frame := self._take_frame():
             if frame.kind == GOODBYE:
                 self._is_ending = True
-            elif frame.kind != 0 and frame.id & 0xFFFF != _PROBE_SLOT:  # 0: a keepalive or a receipt
+            elif frame.kind != KEEPALIVE and frame.id & 0xFFFF != _PROBE_SLOT:  # a receipt is a keepalive
                 break
         return frame
 
-    def _open(self, where: str | tuple[str, int], tls: ssl.SSLContext | None, deadline: float) -> None:
-        self._socket.settimeout(min(self.patience, _time_left(deadline)))
-        if isinstance(where, str):
-            self._socket.connect(where)
-        else:
-            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if tls:
-            self._socket = tls.wrap_socket(self._socket, server_hostname=None if isinstance(where, str) else where[0])
+    def _take_frame(self) -> Frame | None:
+        size = wire.frame_size(self._received)
+        if not _CHUNK_BYTES < size <= len(self._received):
+            return wire.take_frame(self._received)
+        whole, self._received = self._received, self._received[size:]  # a large frame keeps the buffer
+        return wire.decode_frame(memoryview(whole)[:size])
 
     def _shake_hands(self, cluster: bytes, deadline: float) -> None:
         for step in (wire.OFFER, wire.ACCEPTANCE):
             try:
                 self._write(wire.encode_hello(Hello(step, cluster, b"client")), deadline)
-            except (ConnectionError, ssl.SSLEOFError):
+            except ConnectionError:
                 pass  # the reason may be waiting to be read
             while (theirs := wire.take_hello(self._received)) is None:
                 self._wait_for_bytes(deadline)
@@ -192,36 +182,33 @@ class Connection:
                 raise Malformed("its handshake is out of order")
             if theirs.cluster != cluster:
                 raise NotAdmitted(f"it belongs to the cluster '{printable(theirs.cluster)}'")
-            if isinstance(self._socket, ssl.SSLSocket):
-                _require_name(self._socket.getpeercert() or {}, f"node-{theirs.node}")
+            if (certificate := self._stream.certificate()) is not None:
+                _require_name(certificate, f"node-{theirs.node}")
 
-    def _write(self, data: bytes, deadline: float) -> None:
+    def _write(self, data: Bytes, deadline: float) -> None:
         rest = memoryview(data)
         while rest:
-            self._socket.settimeout(min(_PROBE_SECONDS, _time_left(deadline)))
-            try:
-                rest = rest[self._socket.send(rest[: 1 << 16]) :]
-            except TimeoutError:
-                if not self._read_some(0):  # receipts
-                    self._note_silence()
-                continue
-            if rest:  # the system takes a short message even if the member is gone
-                self._quiet = 0.0
+            check_cancellation()
+            if sent := self._stream.send(rest[:_CHUNK_BYTES], min(CHECK_SECONDS, time_left(deadline))):
+                rest, self._written = rest[sent:], time.monotonic()
+                if rest:  # the system takes a short message even if the member is gone
+                    self._quiet = 0.0
+            elif not self._read_some(0):  # receipts
+                self._note_silence()
 
     def _wait_for_bytes(self, deadline: float) -> None:
-        if not self._read_some(min(_PROBE_SECONDS, _time_left(deadline))):
+        check_cancellation()
+        if not self._read_some(min(CHECK_SECONDS, time_left(deadline))):
             self._note_silence()
 
     def _read_some(self, wait: float) -> bool:
-        self._socket.settimeout(wait)
-        try:
-            more = self._socket.recv(1 << 16)
-        except (TimeoutError, BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
+        more = self._stream.receive(_CHUNK_BYTES, wait)
+        if more is None:
             return False
         if not more:
             raise ConnectionResetError("it has closed the connection")
         self._received += more
-        self._quiet, self._has_probed = 0.0, False
+        self._quiet, self._has_probed, self._checked = 0.0, False, time.monotonic()
         return True
 
     # A long gap counts little, so that a process that was itself stopped does not blame the member.
@@ -235,5 +222,5 @@ class Connection:
 def _require_name(certificate: dict[str, Any], name: str) -> None:
     entries = [each for part in certificate.get("subject", ()) for each in part]
     entries += certificate.get("subjectAltName", ())
-    if not any(kind in ("commonName", "DNS") and value.lower() == name for kind, value in entries):
+    if name not in [value.lower() for kind, value in entries if kind in ("commonName", "DNS")]:
         raise NotAdmitted(f"its certificate does not name {name}")

@@ -6,26 +6,32 @@ import contextlib
 import math
 import random
 import ssl
-import threading
 import time
 from dataclasses import dataclass
 
 from . import values
 from .admission import Admission, Ticket
-from .connection import HANDLER, INTERRUPTED, OVERLOADED, SILENCE_SECONDS, UNKNOWN_METHOD
-from .connection import Connection, Failure, NotAdmitted, Silent, parse_address
+from .calls import CHECK_SECONDS, check_cancellation
+from .connection import BROKEN, HANDLER, INTERRUPTED, OVERLOADED, SILENCE_SECONDS, UNKNOWN_METHOD
+from .connection import Connection, Failure, NotAdmitted, parse_address
 from .errors import AnswerLost, Error, OutcomeUnknown, Overloaded, Refused, Unavailable
+from .idle import IdleConnections
+from .names import Names
 from .shapes import parse_shape
-from .wire import Malformed
+from .stream import Expired, Silent
+from .wire import Bytes, Malformed, Pieces, pieces_of
 
 PROPOSE, FIND_LEADER, READ, WATCH = 3, 100, 101, 102
 SHAPE, ANY_SHAPE, STALE_READ = 0x4C530001, 0x4C530002, 0x4C530003
 MEMBER_VIEW, RESUME_WATCH = 0x4C530006, 0x4C53000D
 
+POSITION_BYTES = 24  # before the result in a reply
+
 NOT_LEADER, BUSY, UNKNOWN, NOT_IN_SHAPE = 2, 3, 5, 7  # codes of a failure
 
 _TERMS_PER_HISTORY = 10**9  # a restored or recovered group begins at the next multiple
 _RESULT_TOO_LARGE = "result exceeds the size limit"  # part of the protocol
+_UNREACHED = BROKEN + (NotAdmitted,)
 
 _MEMBER_VIEW = parse_shape("{id:u64,group:u32,leads:bool,votes:bool,term:u64,applied:u64,not_ready:string}")
 _GROUP_VIEW = parse_shape("{leader:u64,term:u64,members:map<u64,string>}")
@@ -42,7 +48,7 @@ class _NotLeading(Exception):
 @dataclass(frozen=True)
 class Answer:
     index: int
-    result: bytes
+    result: Bytes
     was_doubtful: bool  # an earlier attempt may have taken effect
 
 
@@ -56,16 +62,20 @@ class Attempts:
 
     def failed(self, address: str, why: Exception) -> None:
         """Raises Refused if no member can be expected to admit this client."""
-        if address not in self._troubles or not isinstance(why, TimeoutError):  # the last attempt is cut short
+        if address not in self._troubles or not isinstance(why, Expired):  # the last attempt is cut short
             self._troubles[address] = why
-        if all(isinstance(self._troubles.get(each), NotAdmitted) for each in {*self._given, *self._troubles}):
+        if all([isinstance(self._troubles.get(each), NotAdmitted) for each in {*self._given, *self._troubles}]):
             raise Refused(str(self)) from None
 
     def pause(self, deadline: float) -> bool:
         """Returns whether there is time for another attempt."""
         time.sleep(max(0.0, min(self._pause * random.uniform(0.5, 1), deadline - time.monotonic())))
         self._pause = min(max(2 * self._pause, 0.01), 0.2)
+        check_cancellation()
         return time.monotonic() < deadline
+
+    def has_tried(self, addresses: list[str]) -> bool:
+        return self._troubles.keys() >= set(addresses)
 
     def __str__(self) -> str:
         return "; ".join(f"{where}: {why}" for where, why in self._troubles.items())
@@ -79,7 +89,7 @@ class Route:
         self.is_closed = False
         self._cluster = cluster
         self._tls = tls
-        self._lock = threading.Lock()
+        self._names = Names()
         self._group = 0  # 0 until a member has named it
         self._histories = {0: 0}  # of the groups that were met
         self._superseded: set[int] = set()
@@ -87,14 +97,19 @@ class Route:
         self._known = list(given)
         self._turn = 0  # in _known; a redirection leaves it, so that an unreachable leader cannot hide an address
         self._current = given[0]
-        self._idle: list[Connection] = []
+        self._idle = IdleConnections()
         self._admissions = {each: Admission() for each in (PROPOSE, READ, STALE_READ)}
 
+    def for_child(self) -> Route:
+        """A route for a forked process, with what this one has learned about the group."""
+        made = Route(self._cluster, self.given, self._tls)
+        made._group, made._histories, made._superseded = self._group, self._histories, self._superseded
+        made._known, made._current, made._last_read = self._known, self._current, self._last_read
+        return made
+
     def close(self) -> None:
-        with self._lock:
-            self.is_closed = True
-            while self._idle:
-                self._idle.pop().close()
+        self.is_closed = True
+        self._idle.close()
 
     def known(self) -> list[str]:
         return self._known
@@ -104,8 +119,7 @@ class Route:
 
     def note_service(self, group: int) -> None:
         """A majority of this group has answered. The client does not return to an earlier group that it has met."""
-        with self._lock:
-            self._superseded.update(each for each, age in self._histories.items() if age < self._histories[group])
+        self._superseded.update([each for each, age in self._histories.copy().items() if age < self._histories[group]])
 
     def group_of(self, index: int | None) -> int:
         """The group that an index is from, if the last read has returned it. Otherwise 0."""
@@ -114,36 +128,36 @@ class Route:
 
     def connect(self, address: str, deadline: float) -> Connection:
         """The given addresses decide which group is meant. A learned address of another group is refused."""
-        connection = Connection(address, self._cluster, self._tls, deadline)
+        connection = Connection(address, self._cluster, self._tls, deadline, self._names)
         try:
             named = _group_at(connection, deadline)
             connection.group, term = named or (0, 0)
             connection.lacks_group = named is not None and connection.group == 0
-            with self._lock:
-                if connection.group not in (0, self._group):
-                    if connection.group in self._superseded or (self._group and address not in self.given):
-                        raise ConnectionRefusedError("it belongs to another group of this name")
-                    self._histories[connection.group] = term // _TERMS_PER_HISTORY
-                    self._group, self._known = connection.group, list(self.given)
+            if connection.group not in (0, self._group):
+                if connection.group in self._superseded or (self._group and address not in self.given):
+                    raise ConnectionRefusedError("it belongs to another group of this name")
+                self._histories[connection.group] = term // _TERMS_PER_HISTORY
+                self._known, self._group = list(self.given), connection.group
         except BaseException:
             connection.close()
             raise
         return connection
 
-    def ask(self, method: int, arguments: bytes, deadline: float, has_effect: bool = False) -> Answer:
+    def ask(self, method: int, arguments: Pieces, deadline: float, has_effect: bool = False) -> Answer:
         """The request must be safe to repeat. Only one that `has_effect` raises OutcomeUnknown or AnswerLost."""
         if not has_effect and method not in (READ, STALE_READ):  # such as a keepalive, which must not wait
             return self._keep_asking(method, arguments, deadline, has_effect, Ticket())
-        with self._admissions[method].enter(len(arguments), deadline) as ticket:
+        with self._admissions[method].enter(sum(map(len, pieces_of(arguments))), deadline) as ticket:
             return self._keep_asking(method, arguments, deadline, has_effect, ticket)
 
-    def _keep_asking(self, method: int, arguments: bytes, deadline: float, has_effect: bool, ticket: Ticket) -> Answer:
+    def _keep_asking(self, method: int, arguments: Pieces, deadline: float, has_effect: bool, ticket: Ticket) -> Answer:
         attempts = Attempts(self.given)
         is_doubtful = is_busy = False
         patience = SILENCE_SECONDS
         try:
             while not self.is_closed:
                 address, leader, connection, call_id = self._current, None, None, 0
+                began = time.monotonic()
                 try:
                     connection = self._borrow(address, deadline)
                     if method == PROPOSE and not connection.may_lead:
@@ -151,32 +165,36 @@ class Route:
                     connection.patience, began = patience, time.monotonic()
                     call_id = connection.request(method, arguments, deadline)
                     reply = connection.reply(call_id, deadline)
-                    if len(reply) < 24:
+                    if len(reply) < POSITION_BYTES:
                         raise Malformed("an answer has no position")
                     ticket.seconds, ticket.answer_bytes = time.monotonic() - began, len(reply)
                     if method in (PROPOSE, READ):
                         self.note_service(connection.group)
-                    self._give_back(connection)
-                    connection = None
-                    return Answer(int.from_bytes(reply[8:16], "little"), reply[24:], is_doubtful)
+                    idle, connection = connection, None
+                    self._idle.add(idle)
+                    return Answer(int.from_bytes(reply[8:16], "little"), reply[POSITION_BYTES:], is_doubtful)
                 except (Failure, _NotLeading) as failure:
                     assert connection
                     is_busy = isinstance(failure, Failure) and _is_overload(failure)
                     if isinstance(failure, Failure):
                         is_doubtful |= self._judge(failure, method, has_effect)
                         if is_busy and failure.cause == HANDLER and not is_doubtful and deadline != math.inf:
-                            self._give_back(connection)
-                            connection = None
+                            idle, connection = connection, None
+                            self._idle.add(idle)
                             raise Overloaded(str(failure)) from None
                     attempts.failed(address, failure)
-                    with contextlib.suppress(OSError, Malformed, Failure):
+                    with contextlib.suppress(*BROKEN, Failure):
                         leader = self.learn_members(connection, deadline)
-                except (OSError, Malformed, NotAdmitted) as error:
+                except _UNREACHED as error:
                     is_doubtful |= call_id != 0
-                    is_busy &= isinstance(error, TimeoutError)
+                    is_busy &= isinstance(error, Expired)
                     if connection and isinstance(error, Silent):
                         patience = min(2 * patience, 30)  # earlier releases send no receipts for a long request
                     attempts.failed(address, error)
+                except BaseException:
+                    if time.monotonic() - began >= CHECK_SECONDS:  # or impatient callers never leave a silent member
+                        self._leave(address, None)
+                    raise
                 finally:
                     if connection:
                         connection.close()
@@ -198,7 +216,8 @@ class Route:
         except (ValueError, KeyError):
             raise Malformed("its view of the group is malformed") from None
         self._known = list(dict.fromkeys([*self.given, *members.values()]))
-        connection.may_lead = view["leader"] != 0 and connection.node in (0, view["leader"])
+        connection.has_leader = view["leader"] != 0
+        connection.may_lead = connection.has_leader and connection.node in (0, view["leader"])
         return members.get(view["leader"])
 
     @staticmethod
@@ -216,12 +235,10 @@ class Route:
         raise kind(str(failure)) from None
 
     def _borrow(self, address: str, deadline: float) -> Connection:
-        with self._lock:
-            while self._idle:
-                connection = self._idle.pop()
-                if connection.address == address and connection.group == self._group and connection.is_reusable():
-                    return connection
-                connection.close()
+        while connection := self._idle.take():
+            if connection.address == address and connection.group == self._group and connection.is_reusable():
+                return connection
+            connection.close()
         connection = self.connect(address, deadline)
         try:
             self.learn_members(connection, deadline)  # while this one still answers
@@ -232,22 +249,14 @@ class Route:
             raise
         return connection
 
-    def _give_back(self, connection: Connection) -> None:
-        with self._lock:
-            if self.is_closed:
-                connection.close()
-            else:
-                self._idle.append(connection)
-
     def _leave(self, address: str, leader: str | None) -> None:
-        with self._lock:
-            if self._current != address:
-                return  # another call has moved on already
-            if leader is None:
-                self._turn += 1
-                known = self._known
-                leader = known[self._turn % len(known)]
-            self._current = leader
+        if self._current != address:
+            return  # another call has moved on already
+        if leader is None:
+            self._turn += 1
+            known = self._known
+            leader = known[self._turn % len(known)]
+        self._current = leader
 
 
 def _group_at(connection: Connection, deadline: float) -> tuple[int, int] | None:

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+import functools
+import itertools
 import secrets
 import struct
-import threading
 import time
+from dataclasses import dataclass
 
-from .errors import AnswerLost, Error, OutcomeUnknown, Unavailable
+from .calls import Bell, Call, Claims, Job, Line, start_thread
+from .errors import AnswerLost, Error, OutcomeUnknown, Refused, Unavailable
 from .route import PROPOSE, Route
+from .wire import Bytes
 
 _OPEN, _COMMAND, _KEEP_ALIVE, _CLOSE = 1, 2, 3, 4
 _DONE, _UNKNOWN_SESSION, _FORGOTTEN, _OUTSIDE_WINDOW = b"\0", b"\1", b"\2", b"\3"
@@ -22,56 +26,65 @@ def encode_command(session: int, sequence: int, acknowledged: int, command: byte
     return struct.pack("<BQQQ", _COMMAND, session, sequence, acknowledged) + command
 
 
+@dataclass
+class _Lease:
+    id: int = 0  # 0 once it is lost
+    confirmed: float = 0.0  # when the last request began that the group has applied in the session
+
+    def note(self, status: Bytes, began: float) -> None:
+        if status == _UNKNOWN_SESSION:
+            self.id = 0
+        else:
+            self.confirmed = max(self.confirmed, began)
+
+
 class Session:
     """Opens a session for the first command, and another one if that is lost. Thread-safe."""
 
     def __init__(self, route: Route, expiry: float) -> None:
         self._route = route
         self._expiry = expiry
-        self._lock = threading.Lock()
-        self._opening = threading.Lock()
-        self._id = 0
-        self._confirmed = 0.0  # when the last request began that the group has applied in the session
-        self._last = 0xA5 << 56 | secrets.randbits(55)  # tells this client from another one with its session id
-        self._unfinished: set[int] = set()
-        self._stopping = threading.Event()
-        self._keeper: threading.Thread | None = None
+        self._lease = _Lease()
+        self._opening = Line()
+        self._issued = 0xA5 << 56 | secrets.randbits(55)  # tells this client from another one with its session id
+        self._sequences = itertools.count(self._issued + 1)  # always above _issued
+        self._unfinished: Claims[int] = Claims()  # the highest number that each call allows to be acknowledged
+        self._is_closed = False
+        self._has_keeper = False
+        self._stopping = Bell()
 
     def id(self) -> int:
         """0 if there is none, or the group may have ended it. A session that was reported as lost stays lost."""
-        with self._lock:
-            if time.monotonic() >= self._confirmed + self._expiry:
-                self._id = 0
-            return self._id
+        lease = self._lease
+        if self._is_closed:
+            return 0
+        if time.monotonic() >= lease.confirmed + self._expiry:
+            lease.id = 0
+        return lease.id
 
     def close(self) -> None:
-        """Also closes the route."""
-        self._stopping.set()
-        if self._keeper is threading.current_thread():  # the garbage collector runs on any thread
-            return
-        if self._keeper:
-            self._keeper.join(_CLOSE_SECONDS + 1)
+        """Also closes the route. A second call finishes what an interrupt has left."""
+        self._is_closed = True
+        self._stopping.ring()
+        if session := self._lease.id:
+            with contextlib.suppress(Error):  # it expires then
+                self._route.ask(PROPOSE, struct.pack("<BQ", _CLOSE, session), time.monotonic() + _CLOSE_SECONDS)
         self._route.close()
 
-    def apply(self, command: bytes, deadline: float) -> bytes:
-        with self._lock:
-            self._last += 1
-            sequence = self._last
-            self._unfinished.add(sequence)
-        try:
-            return self._apply(sequence, command, deadline)
-        finally:
-            with self._lock:
-                self._unfinished.remove(sequence)
-
-    def _apply(self, sequence: int, command: bytes, deadline: float) -> bytes:
+    def apply(self, number: bytes, value: bytes, deadline: float) -> Bytes:
+        """Needs a running Call. The command consists of the request's number and its value."""
+        sequence = self._next_sequence()
         while time.monotonic() < deadline:
-            session = self._id or self._open(deadline)
-            began = time.monotonic()
-            request = encode_command(session, sequence, self._acknowledged(), command)
-            answer = self._route.ask(PROPOSE, request, deadline, has_effect=True)
+            if self._is_closed:
+                raise Refused("the client is closed")
+            lease, began = self._lease, time.monotonic()
+            if not (session := lease.id):
+                self._open(deadline)
+                continue
+            prefix = encode_command(session, sequence, self._acknowledged(), number)
+            answer = self._route.ask(PROPOSE, (prefix, value), deadline, has_effect=True)
             status = answer.result[:1]
-            self._note(session, status, began)
+            lease.note(status, began)
             if status == _DONE:
                 return answer.result[1:]
             if status == _FORGOTTEN:
@@ -81,57 +94,44 @@ class Session:
             time.sleep(0.005)
         raise Unavailable("the group has forgotten the session, or earlier commands of this client are unfinished")
 
+    def _next_sequence(self) -> int:
+        call = Call.current()
+        self._unfinished[call] = self._issued  # first, so that no other thread acknowledges the new number
+        self._issued = sequence = next(self._sequences)
+        self._unfinished[call] = sequence - 1
+        return sequence
+
     def _acknowledged(self) -> int:
-        with self._lock:
-            return min(self._unfinished, default=self._last + 1) - 1
+        issued = self._issued  # first: each number up to this one has made its claim
+        return min([issued] + [allowed for _, allowed in self._unfinished.valid()])
 
-    def _note(self, session: int, status: bytes, began: float) -> None:
-        with self._lock:
-            if session == self._id and status == _UNKNOWN_SESSION:
-                self._id = 0
-            elif session == self._id:
-                self._confirmed = max(self._confirmed, began)
-
-    def _open(self, deadline: float) -> int:
-        if not self._opening.acquire(timeout=max(0.0, min(deadline - time.monotonic(), threading.TIMEOUT_MAX))):
-            raise Unavailable("no member has opened a session in time")
-        try:
-            if session := self._id:
-                return session
+    def _open(self, deadline: float) -> None:
+        with self._opening.turn(lambda: deadline - time.monotonic()) as is_in_time:
+            if not is_in_time:
+                raise Unavailable("no member has opened a session in time")
+            if self._lease.id:
+                return
             began = time.monotonic()
             request = struct.pack("<BQIII", _OPEN, int(self._expiry * 1e9), 1024, _WINDOW, 4096)
             result = self._route.ask(PROPOSE, request, deadline).result
             if len(result) != 9 or result[:1] != _DONE:
                 raise Unavailable("the leader has opened no session")
-            session = int.from_bytes(result[1:], "little")
-            with self._lock:
-                self._id, self._confirmed = session, began
-            if not self._keeper:
-                keeper = threading.Thread(target=self._keep, name="lockstep session", daemon=True)
-                keeper.start()
-                self._keeper = keeper
-            return session
-        finally:
-            self._opening.release()
+            self._has_keeper = self._has_keeper or start_thread(functools.partial(self._keep, began))
+            if not self._lease.id:  # a signal handler may have opened one meanwhile
+                self._lease = _Lease(int.from_bytes(result[1:], "little"), began)
 
     # They may overlap: one that waits behind a long record is slow, not lost.
-    def _send_keepalive(self, session: int, began: float) -> None:
-        request = struct.pack("<BQQ", _KEEP_ALIVE, session, self._acknowledged())
-        with contextlib.suppress(Error):
-            self._note(session, self._route.ask(PROPOSE, request, began + self._expiry).result[:1], began)
+    def _send_keepalive(self) -> None:
+        lease, began = self._lease, time.monotonic()
+        if session := lease.id:
+            request = struct.pack("<BQQ", _KEEP_ALIVE, session, self._acknowledged())
+            with contextlib.suppress(Error):
+                lease.note(self._route.ask(PROPOSE, request, began + self._expiry).result[:1], began)
 
-    def _keep(self) -> None:
+    def _keep(self, tried: float) -> None:
         pause = self._expiry / 3
-        tried = 0.0
-        while not self._stopping.wait(max(self._confirmed, tried) + pause - time.monotonic()):
-            if time.monotonic() < self._confirmed + pause:
-                continue
-            tried = time.monotonic()
-            if session := self._id:
-                with contextlib.suppress(RuntimeError):  # the interpreter is ending
-                    threading.Thread(target=self._send_keepalive, args=(session, tried), daemon=True).start()
-        session, self._id = self._id, 0
-        if session:
-            with contextlib.suppress(Error):  # it expires then
-                self._route.ask(PROPOSE, struct.pack("<BQ", _CLOSE, session), time.monotonic() + _CLOSE_SECONDS)
-        self._route.close()
+        while not self._stopping.wait(max(self._lease.confirmed, tried) + pause - time.monotonic()):
+            if time.monotonic() >= self._lease.confirmed + pause:
+                tried = time.monotonic()
+                Job(self._send_keepalive).start()
+        self._stopping.ring()  # after an interrupt there may be a second keeper

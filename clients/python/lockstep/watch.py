@@ -6,23 +6,18 @@ import math
 import struct
 import time
 from collections import deque
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, field
 from typing import Any
 
-from . import values
-from .announced import Announced
-from .connection import CREDIT, FAILURE, HANDLER, ITEM, UNKNOWN_METHOD, Connection, Failure, NotAdmitted
 from .errors import Refused
-from .route import ANY_SHAPE, RESUME_WATCH, WATCH, Attempts, Route
-from .shapes import parse_shape
-from .wire import Frame, Malformed
+from .feed import Feed, Position
+from .process import PerProcess
+from .route import ANY_SHAPE
+from .wire import Bytes, Malformed
 
-_REQUEST = parse_shape("{topic:string,after:optional<u64>}")
 _CHANGE, _GAP, _PROGRESS = range(3)
-_FINAL_CODES = (1, 4)  # malformed, invalid
-_CREDIT_BYTES = 16 << 20  # a watch has its own connection, so TCP holds back what is not read
-_POLL_SECONDS = 1.0  # so that it notices a closed client
-_SILENCE_SECONDS = 5.0
+_POLL_SECONDS = 0.5  # so that it notices a closed client
 
 
 @dataclass(frozen=True)
@@ -39,33 +34,43 @@ class Gap:
     index: int
 
 
-class Watch:
-    """An endless iterator over changes, in log order and each once. Use it on one thread at a time."""
+@dataclass(frozen=True)
+class _Undecoded:
+    index: int
+    topic: str
+    data: Bytes
 
-    def __init__(self, client: object, route: Route, announced: Announced, topic: str, after: int | None) -> None:
-        self._connection: Connection | None = None
+
+@dataclass(frozen=True)
+class _Batch:
+    """One assignment replaces both, so that an interrupt or a fork never finds one without the other."""
+
+    end: Position
+    events: deque[Change | Gap | _Undecoded] = field(default_factory=deque)  # not yet returned
+
+
+class Watch:
+    """An endless iterator over changes, in log order and each once. Use it on one thread at a time.
+
+    It raises Unavailable whenever it has reached no member for its client's `timeout`, and can be used again then.
+    """
+
+    def __init__(self, client: PerProcess, timeout: Callable[[], float], topic: str, after: int | None) -> None:
         self._client = client  # which closes itself when it is collected
-        self._route = route
-        self._announced = announced
-        self._topic = topic
-        self._after = after  # the last record in what was received
-        self._group = route.group_of(after)  # where that record is from; 0: not known
-        self._has_met_older = False  # a member without RESUME_WATCH
-        self._received: deque[Change | Gap] = deque()  # with undecoded values
-        self._attempts = Attempts(route.given)
-        self._turn = 0
-        self._stream = 0
-        self._is_closed = False
-        self._arguments()  # refuses a wrong topic or index
+        self._timeout = timeout
+        parts = client.parts()
+        self._feed = Feed(parts)
+        self._batch = _Batch(Position(topic, after, parts.route.group_of(after)))
+        self._batch.end.encode()  # refuses a wrong topic or index
 
     def __iter__(self) -> Watch:
         return self
 
     def __next__(self) -> Change | Gap:
-        found = self.poll(math.inf)
+        found = self._peek(math.inf)
         if found is None:
             raise StopIteration
-        return found
+        del self._batch.events[0]; return found  # no call in between, after which Python would run a signal handler
 
     def __enter__(self) -> Watch:
         return self
@@ -74,88 +79,51 @@ class Watch:
         self.close()
 
     def __del__(self) -> None:
-        self._disconnect()
+        if hasattr(self, "_feed"):
+            self.close()
+
+    def __reduce__(self) -> str:
+        raise TypeError("a watch cannot be pickled: pass its client and the last index")
 
     def close(self) -> None:
-        """Ends the iteration. Another thread ends it by closing the client."""
-        self._is_closed = True
-        self._disconnect()
+        """Ends the iteration, also on another thread."""
+        self._feed.close()
 
     def poll(self, timeout: float) -> Change | Gap | None:
         """Returns None if nothing has come within `timeout` seconds, or the watch or its client is closed."""
+        found = self._peek(timeout)
+        if found is None:
+            return None
+        del self._batch.events[0]; return found  # as in __next__()
+
+    def _peek(self, timeout: float) -> Change | Gap | None:
         deadline = time.monotonic() + max(timeout, 0.001)
-        while not self._is_closed and not self._route.is_closed:
-            if self._received:
-                return self._take()
+        while not self._feed.is_closed():
+            if self._feed.parts is not (parts := self._client.parts()):  # after a fork
+                self._feed = Feed(parts)
+            if events := self._batch.events:
+                first = events[0]
+                events[0] = found = self._decode(first) if isinstance(first, _Undecoded) else first
+                return found
             if time.monotonic() >= deadline:
                 return None
-            self._advance(deadline)
+            until = min(deadline, time.monotonic() + _POLL_SECONDS)
+            self._feed.advance(self._batch.end, self._add, until, self._timeout())
         self.close()
         return None
 
-    def _take(self) -> Change | Gap:
-        found = self._received[0]
-        if isinstance(found, Change):
-            service = self._announced.last or self._announced.fetch(ANY_SHAPE, math.inf)
-            try:
-                value = self._announced.decode(service, lambda types: types.change, found.value)
-            except ValueError as error:
-                raise Refused(f"cannot decode a change of record {found.index}: {error}") from None
-            found = Change(found.index, found.topic, value)
-        self._received.popleft()
-        return found
-
-    def _advance(self, deadline: float) -> None:
-        known = self._route.known()
-        address = self._connection.address if self._connection else known[self._turn % len(known)]
+    def _decode(self, change: _Undecoded) -> Change:
+        announced, deadline = self._feed.parts.announced, time.monotonic() + self._timeout()
+        service = announced.last or announced.fetch(ANY_SHAPE, deadline)
         try:
-            self._receive(self._connection or self._open(address), deadline)
-        except (OSError, Malformed, NotAdmitted, Failure) as error:
-            self._disconnect()
-            if isinstance(error, Failure) and error.cause == HANDLER and error.code in _FINAL_CODES:
-                raise Refused(str(error)) from None
-            self._has_met_older |= isinstance(error, Failure) and error.cause == UNKNOWN_METHOD
-            self._turn += 1
-            self._attempts.failed(address, error)
-            self._attempts.pause(deadline)
-        except BaseException:  # such as KeyboardInterrupt, perhaps in the middle of a frame
-            self._disconnect()
-            raise
+            value = announced.decode(service, lambda types: types.change, change.data, deadline)
+        except ValueError as error:
+            raise Refused(f"cannot decode a change of record {change.index}: {error}") from None
+        return Change(change.index, change.topic, value)
 
-    def _arguments(self) -> bytes:
-        return values.encode(_REQUEST, {"topic": self._topic, "after": self._after}, "watch")
-
-    # Not within the caller's deadline: a caller that polls briefly would never connect.
-    def _open(self, address: str) -> Connection:
-        self._connection = connection = self._route.connect(address, math.inf)
-        self._route.learn_members(connection, math.inf)
-        if connection.lacks_group:
-            raise ConnectionRefusedError("it belongs to no group yet")
-        connection.patience = _SILENCE_SECONDS
-        if self._group and connection.group not in (0, self._group):
-            self._after = None
-        method = RESUME_WATCH if 0 != self._group == connection.group and not self._has_met_older else WATCH
-        self._stream = connection.request(method, self._arguments(), math.inf, _CREDIT_BYTES)
-        return connection
-
-    def _receive(self, connection: Connection, deadline: float) -> None:
-        try:
-            frame = connection.receive(min(deadline, time.monotonic() + _POLL_SECONDS))
-        except TimeoutError:
-            return
-        if frame.kind == ITEM:
-            self._add(frame.payload)
-            self._group = connection.group
-            self._route.note_service(connection.group)
-            self._attempts = Attempts(self._route.given)
-            credit = struct.pack("<I", len(frame.payload) + 24)
-            connection.send(Frame(CREDIT, self._stream, credit), math.inf)
-        else:
-            raise Failure(frame.payload) if frame.kind == FAILURE else ConnectionResetError("it has ended the watch")
-
-    def _add(self, item: bytes) -> None:
-        found: list[Change | Gap] = []
-        at, index = 0, self._after
+    def _add(self, item: Bytes, group: int) -> None:
+        found: deque[Change | Gap | _Undecoded] = deque()
+        at, index = 0, self._batch.end.after
         try:
             while at < len(item):
                 kind, record = struct.unpack_from("<BQ", item, at)
@@ -163,22 +131,18 @@ class Watch:
                 if kind == _CHANGE:
                     topic, at = _text_at(item, at)
                     body, at = _text_at(item, at)
-                    found.append(Change(record, topic.decode("utf-8", "surrogateescape"), body))
+                    found.append(_Undecoded(record, str(topic, "utf-8", "surrogateescape"), body))
                 elif kind == _GAP:
                     found.append(Gap(record))
                 elif kind != _PROGRESS:
                     raise Malformed("an item of a watch is unknown")
         except struct.error:
             raise Malformed("an item of a watch ends early") from None
-        self._received += found
-        self._after = index
-
-    def _disconnect(self) -> None:
-        if self._connection:
-            self._connection.close()
-            self._connection = None
+        self._batch = _Batch(Position(self._batch.end.topic, index, group), found)
 
 
-def _text_at(item: bytes, at: int) -> tuple[bytes, int]:
-    (size,) = struct.unpack_from("<I", item, at)
-    return struct.unpack_from(f"{size}s", item, at + 4)[0], at + 4 + size
+def _text_at(item: Bytes, at: int) -> tuple[Bytes, int]:
+    end = at + 4 + struct.unpack_from("<I", item, at)[0]
+    if end > len(item):
+        raise struct.error
+    return item[at + 4 : end], end

@@ -4,10 +4,15 @@ from __future__ import annotations
 
 import struct
 from dataclasses import dataclass
+from typing import TypeAlias
 
 import xxhash
 
+Bytes: TypeAlias = "bytes | memoryview"
+Pieces: TypeAlias = "bytes | tuple[bytes, ...]"  # each layer adds its prefix without copying the rest
+
 MAX_PAYLOAD_BYTES = 16 << 20
+HEADER_BYTES = 24
 
 OFFER, ACCEPTANCE, REFUSAL = 1, 2, 3
 
@@ -35,11 +40,18 @@ class Hello:
 class Frame:
     kind: int
     id: int
-    payload: bytes = b""
+    payload: Bytes = b""
 
 
-def _check(data: bytes) -> bytes:
-    return int(xxhash.xxh3_64_intdigest(data)).to_bytes(8, "little")
+def pieces_of(data: Pieces) -> tuple[bytes, ...]:
+    return data if isinstance(data, tuple) else (data,)
+
+
+def _check(*pieces: Bytes) -> bytes:
+    state = xxhash.xxh3_64()
+    for each in pieces:
+        state.update(each)
+    return int(state.intdigest()).to_bytes(8, "little")
 
 
 def encode_hello(hello: Hello) -> bytes:
@@ -75,22 +87,38 @@ def take_hello(received: bytearray) -> Hello | None:
     return Hello(step, texts[0], texts[1], node, cause, texts[2])
 
 
+def encode_header(kind: int, frame_id: int, *payload: Bytes) -> bytes:
+    header = _HEADER.pack(sum(map(len, payload)), kind, 0, 0, frame_id)
+    return header + _check(header, _check(*payload))
+
+
 def encode_frame(frame: Frame) -> bytes:
-    header = _HEADER.pack(len(frame.payload), frame.kind, 0, 0, frame.id)
-    return header + _check(header + _check(frame.payload)) + frame.payload
+    return encode_header(frame.kind, frame.id, frame.payload) + frame.payload
+
+
+def frame_size(received: bytearray) -> int:
+    """The bytes that the first frame needs, as far as they are known."""
+    if len(received) < HEADER_BYTES:
+        return HEADER_BYTES
+    length, _, flags, _, _ = _HEADER.unpack_from(received)
+    if length > MAX_PAYLOAD_BYTES or flags != 0:
+        raise Malformed("a frame is too large, or has an unknown flag")
+    return HEADER_BYTES + int(length)
+
+
+def decode_frame(whole: Bytes) -> Frame:
+    _, kind, _, _, frame_id = _HEADER.unpack_from(whole)
+    payload = whole[HEADER_BYTES:]
+    if _check(whole[: _HEADER.size], _check(payload)) != whole[_HEADER.size : HEADER_BYTES]:
+        raise Malformed("a frame has a wrong checksum")
+    return Frame(kind, frame_id, payload)
 
 
 def take_frame(received: bytearray) -> Frame | None:
     """As take_hello()."""
-    if len(received) < 24:
+    size = frame_size(received)
+    if len(received) < size:
         return None
-    length, kind, flags, _, frame_id = _HEADER.unpack_from(received)
-    if length > MAX_PAYLOAD_BYTES or flags != 0:
-        raise Malformed("a frame is too large, or has an unknown flag")
-    if len(received) < 24 + length:
-        return None
-    payload = bytes(received[24 : 24 + length])
-    if _check(bytes(received[:16]) + _check(payload)) != received[16:24]:
-        raise Malformed("a frame has a wrong checksum")
-    del received[: 24 + length]
-    return Frame(kind, frame_id, payload)
+    frame = decode_frame(bytes(received[:size]))
+    del received[:size]
+    return frame
