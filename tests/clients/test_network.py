@@ -87,7 +87,7 @@ class Network(GroupCase):
             client.apply("add", who="ann", amount=1)
             return bool(proxy.connections == before)
 
-        for pause in 1.5, 7:  # the second exceeds the silence that a member under shipping allows
+        for pause in 1.5, 7:  # the second exceeds the silence that members allow each other
             until(lambda: survives(pause))  # a stalled machine may cause a reconnection
 
     def test_a_connection_outlasts_pauses_under_raft(self) -> None:

@@ -18,7 +18,6 @@ KEEPALIVE, REQUEST, REPLY, FAILURE, ITEM, END, CANCEL, CREDIT, GOODBYE = range(9
 HANDLER, UNKNOWN_METHOD, OVERLOADED, CLOSING, INTERRUPTED = range(1, 6)
 
 SILENCE_SECONDS = 2.0
-KEEPALIVE_SECONDS = 1.0
 BROKEN = (ConnectionError, Expired, Malformed)  # not OSError: a signal handler may raise TimeoutError
 
 _CHUNK_BYTES = 1 << 16
@@ -77,7 +76,7 @@ class Connection:
         self._received = bytearray()
         self._quiet = 0.0  # the seconds since the last sign of life
         self._has_probed = False  # in that time
-        self._checked = self._written = time.monotonic()
+        self._checked = time.monotonic()
         self._generation = 0
         self._is_ending = False
         where, names = parse_address(address), names or Names()
@@ -109,10 +108,6 @@ class Connection:
         except BROKEN:
             pass
         return False
-
-    def keep_alive(self) -> None:
-        if time.monotonic() >= self._written + KEEPALIVE_SECONDS:
-            self.send(Frame(KEEPALIVE, 0), math.inf)
 
     def call(self, method: int, arguments: bytes, deadline: float) -> Bytes:
         return self.reply(self.request(method, arguments, deadline), deadline)
@@ -147,7 +142,6 @@ class Connection:
                 self._has_probed = True
                 self.request(_PROBE_METHOD, b"", math.inf, slot=_PROBE_SLOT)
             else:
-                self.keep_alive()
                 self._wait_for_bytes(deadline)
         return frame
 
@@ -190,7 +184,7 @@ class Connection:
         while rest:
             check_cancellation()
             if sent := self._stream.send(rest[:_CHUNK_BYTES], min(CHECK_SECONDS, time_left(deadline))):
-                rest, self._written = rest[sent:], time.monotonic()
+                rest = rest[sent:]
                 if rest:  # the system takes a short message even if the member is gone
                     self._quiet = 0.0
             elif not self._read_some(0):  # receipts
