@@ -51,7 +51,7 @@ def encode(shape: str, value: Any) -> str:
 
 
 def received(shape: str, value: Any) -> Any:
-    return values.decode(parse_shape(shape), bytes.fromhex(encode(shape, value)))[0]
+    return values.decode(parse_shape(shape), bytes.fromhex(encode(shape, value)), values.Decoding(units=True))[0]
 
 
 def with_peak_bytes(action: Callable[[], Any]) -> tuple[Any, int]:
@@ -72,6 +72,10 @@ def example_after(words: str) -> list[bytes]:
 class Values(unittest.TestCase):
     def setUp(self) -> None:
         warnings.simplefilter("error", UserWarning)
+
+    def test_durations_and_times_are_plain_numbers_by_default(self) -> None:  # yaml.safe_dump() takes no subclass
+        found, _ = values.decode(parse_shape("tuple<ns<i64>,time<ns<f64>>>"), bytes(16))
+        self.assertEqual(list(map(type, found)), [int, float])
 
     def test_the_vectors_encode_and_decode(self) -> None:
         warnings.filterwarnings("ignore", ".* has no unit")
@@ -221,7 +225,7 @@ class Values(unittest.TestCase):
                 for given in payload, bytearray(payload), memoryview(payload), numpy.frombuffer(payload, "u1"):
                     data, peak = with_peak_bytes(lambda: values.encode(shape, {1: GiftCard(given)}))
                     self.assertLess(peak, 1.2 * size)
-                got, peak = with_peak_bytes(lambda: values.decode(shape, data, as_bytes=True)[0][1]["code"])
+                got, peak = with_peak_bytes(lambda: values.decode(shape, data, values.Decoding(as_bytes=True))[0][1]["code"])
                 self.assertTrue(got == payload)
                 self.assertLess(peak, 1.2 * size)
 

@@ -5,6 +5,7 @@ from .caller import ValueWarning
 from .client import Client
 from .errors import AnswerLost, Error, OutcomeUnknown, Overloaded, Refused, Rejected, Unavailable
 from .invocation import Reading
+from .times import Duration, Time
 from .tls import tls_context
 from .watch import Change, Gap, Watch
 
@@ -14,6 +15,7 @@ __all__ = [
     "AsyncWatch",
     "Change",
     "Client",
+    "Duration",
     "Error",
     "Gap",
     "OutcomeUnknown",
@@ -21,6 +23,7 @@ __all__ = [
     "Reading",
     "Refused",
     "Rejected",
+    "Time",
     "Unavailable",
     "ValueWarning",
     "Watch",

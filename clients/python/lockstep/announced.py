@@ -16,9 +16,9 @@ from .wire import Bytes
 class Announced:
     """Remembers the last announcement. Thread-safe."""
 
-    def __init__(self, route: Route, as_bytes: bool) -> None:
+    def __init__(self, route: Route, decoding: values.Decoding) -> None:
         self._route = route
-        self._as_bytes = as_bytes
+        self._decoding = decoding
         self.last: Service | None = None
 
     def fetch(self, method: int, deadline: float) -> Service:
@@ -46,4 +46,4 @@ class Announced:
     def _decode(self, shape: Shape | None, data: Bytes) -> tuple[Any, bool]:
         if shape is None:
             raise ValueError("the service announces no type for it")
-        return values.decode(shape, data, self._as_bytes)
+        return values.decode(shape, data, self._decoding)

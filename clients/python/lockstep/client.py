@@ -14,6 +14,7 @@ from .connection import parse_address
 from .invocation import Invocation, Reading
 from .process import Parts, PerProcess
 from .route import ANY_SHAPE, PROPOSE, READ, STALE_READ
+from .values import Decoding
 from .watch import Watch
 
 NO_VALUE: Any = object()
@@ -33,6 +34,7 @@ class BaseClient:
         timeout: float = 30,
         session_expiry: float = 3600,
         as_bytes: bool = False,
+        units: bool = False,
     ) -> None:
         given = [each.strip() for each in (members.split(",") if isinstance(members, str) else members)]
         if len(cluster.encode()) > 64:
@@ -44,7 +46,7 @@ class BaseClient:
         if not (timeout > 0 and 0 < session_expiry <= 10**9):
             raise ValueError("timeout and session_expiry must be positive, and session_expiry at most 10**9")
         self.timeout = timeout
-        self._per_process = PerProcess(cluster.encode(), given, tls, session_expiry, as_bytes)
+        self._per_process = PerProcess(cluster.encode(), given, tls, session_expiry, Decoding(as_bytes, units))
 
     @property
     def session(self) -> int:
@@ -87,7 +89,8 @@ class Client(BaseClient):
 
     `members` has the addresses of some members, and the client learns the others. A call retries for `timeout` seconds.
     The group ends the session once it has not heard from the client for `session_expiry` seconds.
-    With `as_bytes`, a vector or an array of bytes arrives as `bytes`, not as a list of numbers.
+    With `as_bytes`, a string, and a vector or an array of bytes, arrives as `bytes`. With `units`, a duration or a time
+    arrives as a Duration or a Time.
     """
 
     def __enter__(self) -> Client:

@@ -18,6 +18,7 @@ from .calls import Call, Job
 from .route import ANY_SHAPE, PROPOSE, READ, STALE_READ, Route
 from .session import Session
 from .stream import close_inherited
+from .values import Decoding
 from .workers import Workers
 
 _forks = 0
@@ -30,10 +31,10 @@ def this_process() -> object:
 
 
 class Parts:
-    def __init__(self, route: Route, session_expiry: float, as_bytes: bool) -> None:
+    def __init__(self, route: Route, session_expiry: float, decoding: Decoding) -> None:
         self.route = route
         self.session = Session(route, session_expiry)
-        self.announced = Announced(route, as_bytes)
+        self.announced = Announced(route, decoding)
         # Separate, so that commands without a quorum hold up no stale read.
         self.workers = {method: Workers() for method in (PROPOSE, READ, STALE_READ, ANY_SHAPE)}
         self._process = this_process()
@@ -49,11 +50,11 @@ class PerProcess:
     """Two processes that numbered commands in one session would get each other's answers."""
 
     def __init__(
-        self, cluster: bytes, members: list[str], tls: ssl.SSLContext | None, session_expiry: float, as_bytes: bool
+        self, cluster: bytes, members: list[str], tls: ssl.SSLContext | None, session_expiry: float, decoding: Decoding
     ) -> None:
         self._parts: dict[object, Parts] = {}
         self._group = (cluster, members, tls)
-        self._options = (session_expiry, as_bytes)
+        self._options = (session_expiry, decoding)
         weakref.finalize(self, _close_collected, self._parts).atexit = False
 
     def __reduce__(self) -> tuple[Any, ...]:

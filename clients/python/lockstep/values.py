@@ -8,7 +8,7 @@ import re
 import struct
 from collections import UserString
 from collections.abc import Mapping, Sequence, Set
-from typing import Any
+from typing import Any, NamedTuple
 
 from . import caller, plain, times
 from .shapes import Shape
@@ -60,12 +60,14 @@ def encode(shape: Shape, value: Any, path: str = "the value", sorts: bool = True
     return b"".join(pieces)
 
 
-def decode(shape: Shape, data: bytes | memoryview, as_bytes: bool = False) -> tuple[Any, bool]:
-    """Returns the value, and whether it has fields that `shape` lacks. Raises ValueError.
+class Decoding(NamedTuple):
+    as_bytes: bool = False  # strings, and lists and arrays of bytes, become `bytes`
+    units: bool = False  # durations and times become a Duration or a Time
 
-    With `as_bytes`, strings, and lists and arrays of bytes, become `bytes`.
-    """
-    decoder = _Decoder(memoryview(data), as_bytes)
+
+def decode(shape: Shape, data: bytes | memoryview, how: Decoding = Decoding()) -> tuple[Any, bool]:
+    """Returns the value, and whether it has fields that `shape` lacks. Raises ValueError."""
+    decoder = _Decoder(memoryview(data), how)
     try:
         value = decoder.fields(shape) if shape.kind == "struct" else decoder.value(shape)
     except RecursionError:
@@ -300,9 +302,9 @@ class _Encoder:
 
 
 class _Decoder:
-    def __init__(self, data: memoryview, as_bytes: bool) -> None:
+    def __init__(self, data: memoryview, how: Decoding) -> None:
         self._data = data
-        self._as_bytes = as_bytes
+        self._how = how
         self._at = 0
         self._end = len(data)  # of the innermost struct
         self.has_skipped = False
@@ -316,7 +318,7 @@ class _Decoder:
             return _NUMBERS[kind].unpack(self._take(_NUMBERS[kind].size))[0]
         if kind == "string":
             data = self._take(self._count())
-            return bytes(data) if self._as_bytes else str(data, "utf-8", "surrogateescape")
+            return bytes(data) if self._how.as_bytes else str(data, "utf-8", "surrogateescape")
         if kind == "struct":
             size = self._count()
             outer, self._end = self._end, self._at + size
@@ -335,7 +337,7 @@ class _Decoder:
             return {_labels(shape)[at]: self.value(shape.parts[at])}
         if kind == "time" or _is_duration(shape):
             duration = _duration_in(shape)
-            if duration is None:
+            if duration is None or not self._how.units:
                 return self.value(shape.parts[0])
             return times.counted(self.value(duration.parts[0]), duration.kind, kind == "time")
         if kind == "tuple":
@@ -362,7 +364,7 @@ class _Decoder:
         data = self._take(count * _NUMBERS[kind].size)
         if kind not in _BYTES:
             return list(struct.unpack(_row_format(kind, count), data))
-        return bytes(data) if self._as_bytes and shape.kind != "set" else data.tolist()
+        return bytes(data) if self._how.as_bytes and shape.kind != "set" else data.tolist()
 
     def _take(self, size: int) -> memoryview:
         if size > self.left():
