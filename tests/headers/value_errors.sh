@@ -33,6 +33,10 @@ struct sent { int a; char id[4096]; };|sent|is a C array: use std::array
 struct sent { int a, b, c, d, e, f, g, h, i, j, k, l, m, n, o, p, q; };|sent|more than 16 fields
 struct id { explicit id(int); }; struct sent { int a; id b; };|sent|has no default value
 struct sent { const short a = 0; };|const short|remove the const
+struct sent { int& a; };|sent|has no default value
+struct sent : std::vector<int> { int cursor; };|sent|make the container a field
+class sent : public std::string { int language_; };|sent|make the container a field
+struct sent { using value_type = sent; int size() const; void clear(); sent* begin() const; sent(); };|sent|a document
 END
 )
 
@@ -68,4 +72,9 @@ state='class bank { int cents_; }; auto shape = lockstep::raft::detail::shape_of
 errors=$({ echo "#include <lockstep/service/detail/shape_of.hpp>
 $state" | "${compile[@]}" - 2>&1 || true; } | grep 'error: ')
 [[ $errors != *$'\n'* && $errors == *'snapshot() and restore()'* ]] || fail "a state with private members: $errors"
+
+# The compiler words this error itself.
+bits='struct sent { unsigned a : 3; }; auto bytes = lockstep::value_bytes(sent());'
+errors=$("${compile[@]}" -include lockstep/base/values.hpp - <<<"$bits" 2>&1 || true)
+[[ $(grep -m 1 'error: ' <<<"$errors") == *bit-field* ]] || fail "a bit-field: $errors"
 echo "$1 explains $(wc -l <<<"$cases") types that cannot be encoded"

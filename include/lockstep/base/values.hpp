@@ -7,7 +7,8 @@
 //
 // Types: bool, integers, enumerations, floating point; std::string; durations and time points; optional, variant, pair,
 // tuple, array; vector, deque, list, set, map, multimap, multiset; and aggregates of these with up to 16 fields,
-// without base classes, references and C arrays. value_as adds any other type.
+// without base classes, references, bit-fields and C arrays. A class with the interface of such a container is encoded
+// as its elements. value_as adds any other type.
 //
 // The encoding is little-endian. A container is its element count (u32), then its elements. The value of an optional
 // follows a u8 (0 or 1), and the value of a variant follows the index of its alternative (u8). A nested aggregate is
@@ -18,6 +19,8 @@
 
 #include "lockstep/base/bytes.hpp"
 #include "lockstep/base/detail/aggregate_fields.hpp"
+#include "lockstep/base/detail/container_traits.hpp"
+#include "lockstep/base/detail/lost_settings.hpp"
 #include "lockstep/base/fields.hpp"
 
 #include <array>
@@ -119,49 +122,30 @@ concept value_time_point = requires {
 &&std::same_as<T, std::chrono::time_point<typename T::clock, typename T::duration>>;
 
 template <class T>
-concept value_hash_table = requires(T table) {
-  table.bucket_count();
-};
-
-template <class T>
-concept value_container = requires(T container) {
-  typename T::value_type;
-  { container.size() } -> std::convertible_to<std::size_t>;
-  container.clear();
-  container.begin();
-};
-
-/// Matches sets and maps. The reader checks the order of their elements.
-template <class T>
-concept value_sorted = value_container<T> && requires {
-  typename T::key_compare;
-};
-
-template <class T>
 struct is_variant : std::false_type {};
 template <class... Types>
-struct is_variant<std::variant<Types...>> : std::true_type {};
+struct is_variant<std::variant<Types...>> : std::true_type {
+  static_assert(sizeof...(Types) <= 256, "more than 256 alternatives cannot be encoded: nest another variant");
+};
 template <class T>
 struct is_optional : std::false_type {};
 template <class T>
 struct is_optional<std::optional<T>> : std::true_type {};
 
-/// Matches pair, tuple and std::array.
 template <class T>
-concept value_tuple = requires {
+concept has_tuple_size = requires {
   std::tuple_size<T>::value;
 };
 
+/// Matches pair, tuple and std::array.
 template <class T>
-concept value_struct = std::is_aggregate_v<T> && std::is_class_v<T> && !value_tuple<T>;
+concept value_tuple = has_tuple_size<T> &&(std::tuple_size<T>::value == 0 || requires(T tuple) { std::get<0>(tuple); });
+
+template <class T>
+concept value_struct = std::is_aggregate_v<T> && std::is_class_v<T> && !has_tuple_size<T> && !more_than_elements<T>;
 
 template <class T>
 concept value_aggregate = value_struct<T> && has_fault<T, aggregate_fault::none>;
-
-template <class T>
-concept value_map = requires {
-  typename T::mapped_type;
-};
 
 template <class T>
 concept value_pointer = std::is_pointer_v<T> || requires {
@@ -202,6 +186,15 @@ void refuse_value() {
     static_assert(is_supported<T>,
                   "a pointer or view cannot be encoded: use std::optional, std::string or std::vector, or specialize "
                   "lockstep::value_as");
+  } else if constexpr (document_node<T>) {
+    static_assert(is_supported<T>, "a document has no fixed type: specialize lockstep::value_as to convert it to text");
+  } else if constexpr (extended_container<T>) {
+    static_assert(is_supported<T>,
+                  "the fields that this class adds to a container would be lost: make the container a field, or "
+                  "specialize lockstep::value_as");
+  } else if constexpr (value_container<T> && !fillable<T>) {
+    static_assert(is_supported<T>,
+                  "this container has no insert(end(), element) or emplace_hint(): specialize lockstep::value_as");
   } else if constexpr (!value_struct<T> && !value_tuple<T> && !is_variant<T>::value) {
     static_assert(is_supported<T>,
                   "the fields of this type are unknown: specialize lockstep::value_as for it, or give a "
@@ -272,7 +265,8 @@ class value_writer {
 
   template <class T>
   void write_fields(const T& of) {
-    std::apply([this](const auto&... each) { (this->write(each), ...); }, tie_fields(of));
+    // The cast makes a bit-field a compile error. A const reference would bind to a copy of it, and dangle.
+    std::apply([this](const auto&... each) { (this->write(each), ...); }, tie_fields(const_cast<T&>(of)));
   }
 
   byte_buffer& to_;
@@ -293,8 +287,13 @@ class value_reader {
   /// Reads one more element of a container.
   template <class T>
   void read_next_of(T& container) {
-    sound_ = sound_ && from_.left() != 0;
-    if (sound_) read_element(container);
+    if constexpr (ring_buffer<T> || has_stateful_order<T>) warn_of_lost_settings<T>();
+    if constexpr (fillable<T>) {
+      sound_ = sound_ && from_.left() != 0 && detail::can_grow(container);
+      if (sound_) read_element(container);
+    } else {
+      refuse_value<T>();
+    }
   }
 
   /// Reads a new T, and passes it to `use` unless the bytes so far are invalid. It returns no optional, because g++
@@ -396,7 +395,7 @@ class value_reader {
 
   template <class T>
   void read_element(T& value) {
-    [[maybe_unused]] const std::size_t before = value.size();
+    [[maybe_unused]] const auto before = value.size();
     if constexpr (value_sorted<T> && value_map<T>) {
       read_new<typename T::key_type>([&](typename T::key_type&& key) {
         if (!value.empty() && value.key_comp()(key, value.rbegin()->first)) return;
@@ -412,7 +411,8 @@ class value_reader {
         value.insert(value.end(), std::move(next));
       });
     }
-    if constexpr (value_sorted<T>) sound_ = sound_ && value.size() == before + 1;
+    // A repeated key, or a full ring buffer, would lose an element.
+    if constexpr (!value_hash_table<T>) sound_ = sound_ && value.size() == before + 1;
   }
 
   field_reader from_;
