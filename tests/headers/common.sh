@@ -18,6 +18,12 @@ use_compiler() { # COMPILER [FLAG...]
 
 is_clang() { [[ $("$1" --version) == *clang* ]]; }
 
+# Prints each error and the rest of its message as one line. Both compilers print the type in or after the error's line.
+errors_in_lines() { # <UNIT
+  { "${compile[@]}" - 2>&1 || true; } |
+    awk '/error: / { printf "%s%s", count++ ? "\n" : "", $0 } /evaluates to false/ { printf " %s", $0 } END { print "" }'
+}
+
 moved() { grep -v '^#' "$here/moved.txt"; }
 
 # The headers that do more than forward, one a line, relative to include/.

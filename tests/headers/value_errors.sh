@@ -33,6 +33,7 @@ struct sent { int a; char id[4096]; };|sent|is a C array: use std::array
 struct sent { int a, b, c, d, e, f, g, h, i, j, k, l, m, n, o, p, q; };|sent|more than 16 fields
 struct id { explicit id(int); }; struct sent { int a; id b; };|sent|has no default value
 struct sent { const short a = 0; };|const short|remove the const
+struct var { var(); template <class T> var(const T&); }; struct sent { int a; var b; };|var|specialize lockstep::value_as
 struct sent { int& a; };|sent|has no default value
 struct sent : std::vector<int> { int cursor; };|sent|make the container a field
 class sent : public std::string { int language_; };|sent|make the container a field
@@ -49,16 +50,10 @@ unit() { # USE
   done <<<"$cases"
 }
 
-# Prints each error and the rest of its message as one line. Both compilers print the type in or after the error's line.
-errors_of() { # USE
-  { unit "$1" | "${compile[@]}" - 2>&1 || true; } |
-    awk '/error: / { printf "%s%s", count++ ? "\n" : "", $0 } /evaluates to false/ { printf " %s", $0 } END { print "" }'
-}
-
 write='lockstep::write_value(bytes, value);'
 read='lockstep::read_value<sent>(bytes.view());'
 for use in "$write $read" "$read"; do
-  errors=$(errors_of "$use")
+  errors=$(unit "$use" | errors_in_lines)
   [ "$(wc -l <<<"$errors")" = "$(wc -l <<<"$cases")" ] || fail "$use: not one error for each case: $errors"
   while IFS='|' read -r code type advice; do
     # g++ does not report them in the order of the source.

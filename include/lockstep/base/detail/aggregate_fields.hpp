@@ -16,7 +16,10 @@ inline constexpr std::size_t max_value_fields = 16;
 struct any_field {
   std::size_t number;
   template <class T>
-  requires(!std::is_reference_v<T>) operator T() const noexcept;  // NOLINT: implicit on purpose
+  requires(!std::is_reference_v<T>) operator T() const& noexcept;  // NOLINT: implicit on purpose
+  // Wins over a field's constructor from any const reference, with which the first would tie.
+  template <class T>
+  requires(!std::is_reference_v<T>) operator T() const&& noexcept;  // NOLINT: implicit on purpose
 };
 
 template <class T, std::size_t... Numbers>
