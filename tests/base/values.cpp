@@ -42,7 +42,15 @@ struct person_fields {
   std::uint8_t age = 18;
 };
 
+struct endless {};
+
 }  // namespace values_test
+
+template <>
+struct lockstep::value_as<values_test::endless> {
+  static std::optional<values_test::endless> to(values_test::endless it) { return it; }
+  static values_test::endless from(std::optional<values_test::endless>) { return {}; }
+};
 
 template <>
 struct lockstep::value_as<values_test::money> {
@@ -212,6 +220,34 @@ TEST(values, a_struct_may_contain_itself_have_sixteen_fields_or_rename_one_with_
   EXPECT_EQ(value_of<tree>(bytes_of(nested)), nested);
   EXPECT_EQ(bytes_of(value_of<sixteen>("abcdefghijklmnop").value()), "abcdefghijklmnop");
   EXPECT_EQ(value_of<renamed>(bytes_of(renamed{{"a"}})).value().lock, "a");
+}
+
+/// A tree in which each node but the last has one child.
+std::string chain_bytes(std::uint32_t levels) {
+  byte_buffer bytes;
+  while (--levels != 0) write_value(bytes, std::pair(1, 8 * levels - 4));
+  write_value(bytes, 0);
+  return std::string(as_text(bytes.view()));
+}
+
+TEST(values, have_at_most_2000_levels) {
+  tree outer;
+  outer.children.push_back(value_of<tree>(chain_bytes(2000)).value());
+  EXPECT_EQ(bytes_of(outer.children.front()), chain_bytes(2000));
+  EXPECT_THROW(bytes_of(outer), std::invalid_argument);
+  EXPECT_FALSE(value_of<tree>(chain_bytes(2001)));
+  EXPECT_FALSE(value_of<tree>(chain_bytes(100'000)));
+}
+
+TEST(values, neighbours_add_no_levels) {
+  const std::vector<std::vector<money>> wide(3000, {money(1)});
+  EXPECT_EQ(value_of<std::vector<std::vector<money>>>(bytes_of(wide)), wide);
+}
+
+TEST(values, a_cycle_of_conversions_is_refused) {
+  EXPECT_THROW(bytes_of(values_test::endless()), std::invalid_argument);
+  EXPECT_TRUE(value_of<values_test::endless>(std::string(1999, '\1') + '\0'));
+  EXPECT_FALSE(value_of<values_test::endless>(std::string(1'000'000, '\1') + '\0'));
 }
 
 // --- a program's own types

@@ -139,6 +139,13 @@ TEST(service_shape, narrowing_keeps_a_value_of_the_same_shape) {
   EXPECT_EQ(as_text(same.view()), as_text(whole.view()));
 }
 
+struct trie : std::map<char, trie> {};
+
+TEST(service_shape, a_cycle_refers_to_a_container_only_if_it_has_no_struct) {
+  EXPECT_EQ(text_of(shape_of<std::pair<trie, trie>>()), "tuple<map<char,up1>,map<char,up1>>");
+  EXPECT_EQ(text_of(shape_of<std::vector<tree>>()), "list<{value:i32,children:list<up2>,label:string}>");
+}
+
 TEST(service_shape, narrowing_gives_the_bytes_of_the_older_type_at_every_depth) {
   EXPECT_EQ(text_of(shape_of<tree>()), "{value:i32,children:list<up2>,label:string}");
   const byte_buffer newer = bytes_of(tree{1, {{2, {{3, {}, "c"}}, "b"}, {4, {}, "d"}}, "a"});

@@ -15,6 +15,7 @@
 // its size in bytes (u32), then its fields; the outermost aggregate has no size.
 // A later version may therefore add fields at the end of any aggregate. Fields that older bytes lack keep the values of
 // T{}. Unknown trailing fields are rejected. Equal values have equal bytes, except for floating-point zeros.
+// A value has at most 2,000 levels. Each container and each conversion by value_as is one.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -80,6 +81,7 @@ struct value_as<transient<T>> {
 };
 
 /// Appends `value` to `output`.
+/// @throws std::invalid_argument if it has more than 2,000 levels. `output` then ends with a part of it.
 template <class T>
 void write_value(byte_buffer& output, const T& value);
 
@@ -170,6 +172,10 @@ concept has_default_value = requires {
 /// The outermost aggregate of a value has no size before its fields.
 enum class value_depth { outermost, nested };
 
+/// Bounds the stack. A type can contain itself only through a container or a conversion, so only these count.
+inline constexpr std::size_t max_value_levels = 2000;
+inline constexpr const char* too_deep = "the value is nested too deeply";
+
 template <class T>
 inline constexpr bool is_supported = false;
 
@@ -222,7 +228,9 @@ class value_writer {
   template <value_depth Depth = value_depth::nested, class T>
   void write(const T& value) {
     if constexpr (value_converted<T>) {
+      descend();
       write_converted<Depth, T>(value_as<T>::to(value));
+      ascend();
     } else if constexpr (value_number<T>) {
       field_writer(to_).number(std::bit_cast<bits_of_size<sizeof(T)>>(value));
     } else if constexpr (std::same_as<T, std::string>) {
@@ -239,7 +247,9 @@ class value_writer {
       std::visit([this](const auto& alternative) { this->write(alternative); }, value);
     } else if constexpr (value_container<T> && !value_hash_table<T>) {
       write(static_cast<std::uint32_t>(value.size()));
+      descend();
       for (const typename T::value_type& each : value) write(each);
+      ascend();
     } else if constexpr (value_tuple<T>) {
       std::apply([this](const auto&... each) { (this->write(each), ...); }, value);
     } else if constexpr (value_aggregate<T> && Depth == value_depth::outermost) {
@@ -255,6 +265,12 @@ class value_writer {
   }
 
  private:
+  void descend() {
+    if (levels_left_ == 0) throw std::invalid_argument(too_deep);
+    --levels_left_;
+  }
+  void ascend() noexcept { ++levels_left_; }
+
   template <value_depth Depth, class T, class Stored>
   void write_converted(Stored&& stored) {
     write<Depth>(stored);
@@ -271,12 +287,14 @@ class value_writer {
 
   byte_buffer& to_;
   value_check check_;
+  std::size_t levels_left_ = max_value_levels;
 };
 
 class value_reader {
  public:
-  /// @param refusal  if not null, gets the text with which a value_as::from() refuses its value.
-  explicit value_reader(bytes_view from, std::string* refusal = nullptr) noexcept : from_(from), refusal_(refusal) {}
+  /// @param refusal  if not null, gets the reason if a value is too deep, or a value_as::from() refuses it.
+  explicit value_reader(bytes_view from, std::string* refusal = nullptr, std::size_t levels = max_value_levels) noexcept
+      : from_(from), refusal_(refusal), levels_left_(levels) {}
 
   /// Whether every value was present and valid, and no bytes remain.
   [[nodiscard]] bool complete() const noexcept { return sound_ && from_.complete(); }
@@ -301,12 +319,13 @@ class value_reader {
   template <class T, value_depth Depth = value_depth::nested, class Use>
   void read_new(Use use) {
     if constexpr (value_converted<T>) {
+      if (!descend()) return;
       read_new<converted_to<T>, Depth>([&](converted_to<T>&& stored) {
+        ascend();  // before `use`, which reads the value of a map's key
         try {
           use(T(value_as<T>::from(std::move(stored))));
         } catch (const std::invalid_argument& error) {
-          if (refusal_) *refusal_ = error.what();
-          sound_ = false;
+          refuse(error.what());
         }
       });
     } else if constexpr (has_default_value<T>) {
@@ -355,7 +374,7 @@ class value_reader {
     } else if constexpr (value_aggregate<T> && Depth == value_depth::outermost) {
       read_fields(value);
     } else if constexpr (value_aggregate<T>) {
-      value_reader inner(as_bytes(from_.text()), refusal_);
+      value_reader inner(as_bytes(from_.text()), refusal_, levels_left_);
       inner.read_fields(value);
       sound_ = sound_ && inner.complete();
     } else {
@@ -364,6 +383,17 @@ class value_reader {
   }
 
  private:
+  void refuse(const char* why) {
+    if (refusal_) *refusal_ = why;
+    sound_ = false;
+  }
+  bool descend() {
+    if (good() && levels_left_ == 0) refuse(too_deep);
+    if (good()) --levels_left_;
+    return good();
+  }
+  void ascend() noexcept { ++levels_left_; }
+
   /// Fields beyond the end of the input keep their values.
   template <class T>
   void read_fields(T& of) {
@@ -387,10 +417,12 @@ class value_reader {
   template <class T>
   void read_container(T& value) {
     value.clear();
+    if (!descend()) return;
     for (auto left = from_.number<std::uint32_t>(); left != 0 && good(); --left) {
       // The end of the input stops the loop, so a wrong count cannot exhaust memory.
       read_next_of(value);
     }
+    ascend();
   }
 
   template <class T>
@@ -417,6 +449,7 @@ class value_reader {
 
   field_reader from_;
   std::string* refusal_;
+  std::size_t levels_left_;
   bool sound_ = true;
 };
 

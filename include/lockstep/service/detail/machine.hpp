@@ -357,16 +357,19 @@ class typed_machine : public service_rules {
     using request_type = typename listed<Entry>::type;
     if constexpr (!applies<State, request_type>) {
       return false;
-    } else if constexpr (!is_made_of_fields<request_type>) {
-      return decode<Entry>(asked).has_value();
-    } else {  // likewise, without copying its strings
+    } else {
       if (asked.empty() || asked.front() != std::byte{list::template number_of_entry<Entry>}) return false;
-      lockstep::detail::value_reader reader(asked.subspan(1));
-      request_type unused{};
-      for_each_field(unused, [&reader]<class Field>(Field& field, std::size_t) {
-        if (reader.left() != 0 && reader.good())
-          std::same_as<Field, std::string> ? reader.skip_string() : reader.read(field);
-      });
+      // Half of the levels remain for the state, answer or change into which apply() puts the request.
+      lockstep::detail::value_reader reader(asked.subspan(1), nullptr, lockstep::detail::max_value_levels / 2);
+      if constexpr (is_made_of_fields<request_type>) {  // without copying its strings
+        request_type unused{};
+        for_each_field(unused, [&reader]<class Field>(Field& field, std::size_t) {
+          if (reader.left() != 0 && reader.good())
+            std::same_as<Field, std::string> ? reader.skip_string() : reader.read(field);
+        });
+      } else {
+        reader.read_new<request_type, lockstep::detail::value_depth::outermost>([](request_type&&) {});
+      }
       return reader.complete();
     }
   }

@@ -112,7 +112,11 @@ LOCKSTEP_DECL void service_rules::retire_in(service_shape& allowed) const {
 
 LOCKSTEP_DECL std::string service_rules::why_refused(bytes_view command, const service_shape& allowed,
                                                      bool is_all) const {
-  if (!can_decode(command)) return why_unknown(command, own_) + " on the leader";
+  try {
+    if (!can_decode(command)) return why_unknown(command, own_) + " on the leader";
+  } catch (const std::exception& error) {  // of a parser in a value_as::from()
+    return own_.title_of(service_part::apply, command) + " cannot be decoded on the leader: " + error.what();
+  }
   if (is_all) return {};
   const part_shape* const known = allowed.find(service_part::apply, static_cast<std::uint8_t>(command.front()));
   byte_buffer unused;

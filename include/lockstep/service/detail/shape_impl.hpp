@@ -3,6 +3,7 @@
 
 #include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/base/fields.hpp"
+#include "lockstep/base/values.hpp"
 #include "lockstep/service/shape.hpp"
 
 #include <algorithm>
@@ -167,7 +168,7 @@ class narrower {
   }
 
  private:
-  static constexpr std::size_t most_recursions = 1000;
+  static constexpr std::size_t most_recursions = lockstep::detail::max_value_levels;
 
   static std::size_t number_in(std::string_view kind) {
     kind.remove_prefix(std::min(kind.find_first_of("0123456789"), kind.size()));

@@ -67,7 +67,7 @@ class shape_finder {
     if constexpr (std::is_void_v<T>) {
       into.kind = "void";
     } else if constexpr (value_converted<T> || (value_aggregate<T> && !value_container<T>)) {
-      if (enter(&unique_to<T>, into)) find_own<T>(into);
+      if (enter(&unique_to<T>, 0, into)) find_own<T>(into);
     } else if constexpr (value_number<T>) {
       into.kind = kind_of_number<T>();
     } else if constexpr (std::same_as<T, std::string>) {
@@ -81,7 +81,7 @@ class shape_finder {
     } else if constexpr (is_variant<T>::value) {
       add_alternatives(into, static_cast<const T*>(nullptr));
     } else if constexpr (value_container<T> && !value_hash_table<T>) {
-      find_container<T>(into);
+      if (enter(&unique_to<T>, after_own_, into)) find_container<T>(into);
     } else if constexpr (value_tuple<T>) {
       add_elements<T>(into, std::make_index_sequence<std::tuple_size_v<T>>());
     } else {
@@ -93,9 +93,10 @@ class shape_finder {
   template <class T>
   static inline char unique_to = 0;
 
-  /// Returns false, with a reference in `into`, if the type contains itself.
-  bool enter(const void* type, shape& into) {
-    for (const auto& [outer, depth] : entered_) {
+  /// Returns false, with a reference in `into`, if the type is in entered_ at or after `first`.
+  bool enter(const void* type, std::size_t first, shape& into) {
+    for (std::size_t i = first; i < entered_.size(); ++i) {
+      const auto [outer, depth] = entered_[i];
       if (outer != type) continue;
       into.kind = "up" + std::to_string(depth_ - depth);
       return false;
@@ -106,12 +107,14 @@ class shape_finder {
 
   template <class T>
   void find_own(shape& into) {
+    const std::size_t outer = std::exchange(after_own_, entered_.size());
     if constexpr (lockstep::detail::value_converted<T>) {
       find<lockstep::detail::converted_to<T>>(into);
     } else {
       into.kind = "struct";
       add_fields<T>(into, std::make_index_sequence<lockstep::detail::count_fields<T>()>());
     }
+    after_own_ = outer;
     entered_.pop_back();
   }
   template <class T>
@@ -122,6 +125,7 @@ class shape_finder {
     } else {
       add<typename T::value_type>(into, lockstep::detail::value_sorted<T> ? "set" : "list");
     }
+    entered_.pop_back();
   }
 
   template <class Part>
@@ -166,7 +170,9 @@ class shape_finder {
     return std::to_string(seconds) + "/" + std::to_string(per) + "s";
   }
 
-  std::vector<std::pair<const void*, std::size_t>> entered_;  // the user's types around the current one, and depths
+  std::vector<std::pair<const void*, std::size_t>> entered_;  // the types around the current one, and their depths
+  // Where entered_ has only containers left. A cycle refers to a container only if it has no struct or converted type.
+  std::size_t after_own_ = 0;
   std::size_t depth_ = 0;
 };
 
