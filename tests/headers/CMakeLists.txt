@@ -16,7 +16,13 @@ foreach(compiler IN ITEMS g++ clang++)
   lockstep_add_header_test(refusals.${compiler} check.sh refusals ${compiler})
   lockstep_add_header_test(value_errors.${compiler} value_errors.sh ${compiler})
   lockstep_add_header_test(near_misses.${compiler} near_misses.sh ${compiler})
+  lockstep_add_header_test(foreign_refused.${compiler} foreign/refused.sh ${compiler})
+  lockstep_add_header_test(foreign_accepted.${compiler} foreign/accepted.sh ${compiler})
 endforeach()
+
+# Its label is package, because only `./dev package` builds lockstep-ctl first.
+lockstep_add_header_test(protobuf foreign/protobuf.sh clang++)
+set_tests_properties(headers.protobuf PROPERTIES LABELS package ENVIRONMENT "LOCKSTEP_BIN=${PROJECT_BINARY_DIR}/bin")
 
 # Instantiating the blocks doubles the time, so each pair of compiler and library does it in one standard at least.
 # For the first two pairs, the release and the sanitizer builds of the tests do it.
