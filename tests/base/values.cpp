@@ -230,24 +230,29 @@ std::string chain_bytes(std::uint32_t levels) {
   return std::string(as_text(bytes.view()));
 }
 
-TEST(values, have_at_most_2000_levels) {
-  tree outer;
-  outer.children.push_back(value_of<tree>(chain_bytes(2000)).value());
-  EXPECT_EQ(bytes_of(outer.children.front()), chain_bytes(2000));
-  EXPECT_THROW(bytes_of(outer), std::invalid_argument);
-  EXPECT_FALSE(value_of<tree>(chain_bytes(2001)));
-  EXPECT_FALSE(value_of<tree>(chain_bytes(100'000)));
+template <class T>
+bool is_request(const std::string& bytes) {
+  return lockstep::detail::read_within<T>(as_bytes(bytes), lockstep::detail::request_levels).has_value();
+}
+
+TEST(values, a_request_has_at_most_1000_levels) {
+  EXPECT_TRUE(is_request<tree>(chain_bytes(1000)));
+  EXPECT_FALSE(is_request<tree>(chain_bytes(1001)));
+  EXPECT_FALSE(is_request<tree>(chain_bytes(100'000)));
+}
+
+TEST(values, a_stored_value_may_be_deeper_than_a_request) {
+  EXPECT_EQ(bytes_of(value_of<tree>(chain_bytes(2001)).value()), chain_bytes(2001));
 }
 
 TEST(values, neighbours_add_no_levels) {
   const std::vector<std::vector<money>> wide(3000, {money(1)});
-  EXPECT_EQ(value_of<std::vector<std::vector<money>>>(bytes_of(wide)), wide);
+  EXPECT_TRUE(is_request<std::vector<std::vector<money>>>(bytes_of(wide)));
 }
 
-TEST(values, a_cycle_of_conversions_is_refused) {
-  EXPECT_THROW(bytes_of(values_test::endless()), std::invalid_argument);
-  EXPECT_TRUE(value_of<values_test::endless>(std::string(1999, '\1') + '\0'));
-  EXPECT_FALSE(value_of<values_test::endless>(std::string(1'000'000, '\1') + '\0'));
+TEST(values, each_conversion_is_a_level) {
+  EXPECT_TRUE(is_request<values_test::endless>(std::string(999, '\1') + '\0'));
+  EXPECT_FALSE(is_request<values_test::endless>(std::string(1'000'000, '\1') + '\0'));
 }
 
 // --- a program's own types

@@ -15,7 +15,6 @@
 // its size in bytes (u32), then its fields; the outermost aggregate has no size.
 // A later version may therefore add fields at the end of any aggregate. Fields that older bytes lack keep the values of
 // T{}. Unknown trailing fields are rejected. Equal values have equal bytes, except for floating-point zeros.
-// A value has at most 2,000 levels. Each container and each conversion by value_as is one.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
@@ -81,7 +80,6 @@ struct value_as<transient<T>> {
 };
 
 /// Appends `value` to `output`.
-/// @throws std::invalid_argument if it has more than 2,000 levels. `output` then ends with a part of it.
 template <class T>
 void write_value(byte_buffer& output, const T& value);
 
@@ -172,9 +170,11 @@ concept has_default_value = requires {
 /// The outermost aggregate of a value has no size before its fields.
 enum class value_depth { outermost, nested };
 
-/// Bounds the stack. A type can contain itself only through a container or a conversion, so only these count.
-inline constexpr std::size_t max_value_levels = 2000;
-inline constexpr const char* too_deep = "the value is nested too deeply";
+/// Bounds the stack that a request takes. A type can contain itself only through a container or a conversion, so only
+/// these count.
+inline constexpr std::size_t request_levels = 1000;
+/// For a program's own values, which may be stored already.
+inline constexpr std::size_t any_levels = ~std::size_t{0};
 
 template <class T>
 inline constexpr bool is_supported = false;
@@ -228,9 +228,7 @@ class value_writer {
   template <value_depth Depth = value_depth::nested, class T>
   void write(const T& value) {
     if constexpr (value_converted<T>) {
-      descend();
       write_converted<Depth, T>(value_as<T>::to(value));
-      ascend();
     } else if constexpr (value_number<T>) {
       field_writer(to_).number(std::bit_cast<bits_of_size<sizeof(T)>>(value));
     } else if constexpr (std::same_as<T, std::string>) {
@@ -247,9 +245,7 @@ class value_writer {
       std::visit([this](const auto& alternative) { this->write(alternative); }, value);
     } else if constexpr (value_container<T> && !value_hash_table<T>) {
       write(static_cast<std::uint32_t>(value.size()));
-      descend();
       for (const typename T::value_type& each : value) write(each);
-      ascend();
     } else if constexpr (value_tuple<T>) {
       std::apply([this](const auto&... each) { (this->write(each), ...); }, value);
     } else if constexpr (value_aggregate<T> && Depth == value_depth::outermost) {
@@ -265,12 +261,6 @@ class value_writer {
   }
 
  private:
-  void descend() {
-    if (levels_left_ == 0) throw std::invalid_argument(too_deep);
-    --levels_left_;
-  }
-  void ascend() noexcept { ++levels_left_; }
-
   template <value_depth Depth, class T, class Stored>
   void write_converted(Stored&& stored) {
     write<Depth>(stored);
@@ -287,13 +277,12 @@ class value_writer {
 
   byte_buffer& to_;
   value_check check_;
-  std::size_t levels_left_ = max_value_levels;
 };
 
 class value_reader {
  public:
   /// @param refusal  if not null, gets the reason if a value is too deep, or a value_as::from() refuses it.
-  explicit value_reader(bytes_view from, std::string* refusal = nullptr, std::size_t levels = max_value_levels) noexcept
+  explicit value_reader(bytes_view from, std::string* refusal = nullptr, std::size_t levels = any_levels) noexcept
       : from_(from), refusal_(refusal), levels_left_(levels) {}
 
   /// Whether every value was present and valid, and no bytes remain.
@@ -388,7 +377,7 @@ class value_reader {
     sound_ = false;
   }
   bool descend() {
-    if (good() && levels_left_ == 0) refuse(too_deep);
+    if (good() && levels_left_ == 0) refuse("the value is nested too deeply");
     if (good()) --levels_left_;
     return good();
   }
@@ -453,6 +442,19 @@ class value_reader {
   bool sound_ = true;
 };
 
+template <class T>
+std::optional<T> read_within(bytes_view input, std::size_t levels) {
+  value_reader reader(input, nullptr, levels);
+  std::optional<T> value;
+  if constexpr (value_converted<T> || !has_default_value<T>) {
+    reader.read_new<T, value_depth::outermost>([&](T&& made) { value.emplace(std::move(made)); });
+  } else {
+    reader.read<value_depth::outermost>(value.emplace());
+  }
+  if (!reader.complete()) value.reset();
+  return value;
+}
+
 }  // namespace detail
 
 template <class T>
@@ -462,15 +464,7 @@ void write_value(byte_buffer& output, const T& value) {
 
 template <class T>
 std::optional<T> read_value(bytes_view input) {
-  detail::value_reader reader(input);
-  std::optional<T> value;
-  if constexpr (detail::value_converted<T> || !detail::has_default_value<T>) {
-    reader.read_new<T, detail::value_depth::outermost>([&](T&& made) { value.emplace(std::move(made)); });
-  } else {
-    reader.read<detail::value_depth::outermost>(value.emplace());
-  }
-  if (!reader.complete()) value.reset();
-  return value;
+  return detail::read_within<T>(input, detail::any_levels);
 }
 
 }  // namespace lockstep

@@ -180,7 +180,7 @@ class rpc_service {
 
 template <class Arguments>
 Arguments rpc_service::arguments_of(const rpc_request& in) {
-  std::optional<Arguments> given = read_value<Arguments>(in.arguments);
+  std::optional<Arguments> given = detail::read_within<Arguments>(in.arguments, detail::request_levels);
   if (!given) throw rpc_error(0, detail::undecodable_rpc("the arguments", in.method));
   return std::move(*given);
 }

@@ -348,9 +348,9 @@ class typed_machine : public service_rules {
 
   /// @return nothing unless `asked` is a request of this entry.
   template <class Entry>
-  static std::optional<typename listed<Entry>::type> decode(bytes_view asked) {
+  static std::optional<typename listed<Entry>::type> decode(bytes_view asked, std::size_t levels) {
     if (asked.empty() || asked.front() != std::byte{list::template number_of_entry<Entry>}) return std::nullopt;
-    return read_value<typename listed<Entry>::type>(asked.subspan(1));
+    return lockstep::detail::read_within<typename listed<Entry>::type>(asked.subspan(1), levels);
   }
   template <class Entry>
   static bool is_command(bytes_view asked) {
@@ -359,8 +359,7 @@ class typed_machine : public service_rules {
       return false;
     } else {
       if (asked.empty() || asked.front() != std::byte{list::template number_of_entry<Entry>}) return false;
-      // Half of the levels remain for the state, answer or change into which apply() puts the request.
-      lockstep::detail::value_reader reader(asked.subspan(1), nullptr, lockstep::detail::max_value_levels / 2);
+      lockstep::detail::value_reader reader(asked.subspan(1), nullptr, lockstep::detail::request_levels);
       if constexpr (is_made_of_fields<request_type>) {  // without copying its strings
         request_type unused{};
         for_each_field(unused, [&reader]<class Field>(Field& field, std::size_t) {
@@ -389,7 +388,7 @@ class typed_machine : public service_rules {
   bool try_apply([[maybe_unused]] Held& state, bytes_view asked, const context& now, byte_buffer& to) {
     using request_type = typename listed<Entry>::type;
     if constexpr (applies<Held, request_type>) {
-      const std::optional<request_type> request = decode<Entry>(asked);
+      const std::optional<request_type> request = decode<Entry>(asked, lockstep::detail::any_levels);
       if (!request) return false;
       write_value(to, service_verdict::answered);
       if constexpr (std::is_void_v<applied_answer<Held, request_type>>) {
@@ -406,7 +405,7 @@ class typed_machine : public service_rules {
   bool try_read(bytes_view asked, byte_buffer& to) const {
     using request_type = typename listed<Entry>::type;
     if constexpr (reads<State, request_type> && !listed<Entry>::is_retired) {
-      const std::optional<request_type> request = decode<Entry>(asked);
+      const std::optional<request_type> request = decode<Entry>(asked, lockstep::detail::request_levels);
       if (!request) return false;
       write_value(to, service_verdict::answered);
       write_answer(to, service_part::read, list::template number_of_entry<Entry>, answer_to(*request));

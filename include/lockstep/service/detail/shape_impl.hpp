@@ -168,7 +168,7 @@ class narrower {
   }
 
  private:
-  static constexpr std::size_t most_recursions = lockstep::detail::max_value_levels;
+  static constexpr std::size_t most_recursions = 2 * lockstep::detail::request_levels;  // a state may nest a request
 
   static std::size_t number_in(std::string_view kind) {
     kind.remove_prefix(std::min(kind.find_first_of("0123456789"), kind.size()));
