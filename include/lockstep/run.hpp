@@ -39,10 +39,6 @@
 #include <utility>
 #include <vector>
 
-#ifdef __GLIBC__
-#include <cerrno>
-#endif
-
 namespace lockstep {
 
 namespace detail {

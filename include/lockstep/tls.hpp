@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"
+#include "lockstep/base/detail/os/files.hpp"
 #include "lockstep/env/real.hpp"
 #include "lockstep/tls/detail/connection.hpp"
 #include "lockstep/tls/detail/x509.hpp"
@@ -97,7 +98,8 @@ class certificates final : public real::encryption {
       struct stat status {};
       if (::stat(file.c_str(), &status) != 0) return {};
       // Unlike the time of modification, this one also follows chmod and chown, and `cp -p` cannot keep it.
-      return {status.st_ctim.tv_sec * 1'000'000'000 + status.st_ctim.tv_nsec, static_cast<std::int64_t>(status.st_ino),
+      const timespec changed = lockstep::detail::os::changed_at(status);
+      return {changed.tv_sec * 1'000'000'000 + changed.tv_nsec, static_cast<std::int64_t>(status.st_ino),
               status.st_size};
     };
     return {version_of(certificate_), version_of(key_), version_of(authority_)};

@@ -6,6 +6,7 @@
 #include "lockstep/http/visit.hpp"
 
 #include <lockstep/async/wait_list.hpp>
+#include <lockstep/base/detail/os/sockets.hpp>
 
 #if defined(LOCKSTEP_USE_BOOST_ASIO) && !defined(RESTINIO_USE_BOOST_ASIO)
 #define RESTINIO_USE_BOOST_ASIO
@@ -54,7 +55,7 @@ class restinio_exchange final : public http_exchange {
 
   [[nodiscard]] bool has_client_left() const override {
     const std::shared_ptr<visit> open = visit_.lock();
-    pollfd watched{open ? open->socket : -1, POLLRDHUP, 0};
+    pollfd watched{open ? open->socket : -1, os::poll_peer_closed, 0};
     return !open || ::poll(&watched, 1, 0) > 0;
   }
 

@@ -8,7 +8,7 @@
 // compiles in both modes. This header includes no part of Asio.
 #pragma once
 
-#include "lockstep/base/language.hpp"
+#include "lockstep/base/detail/os/system.hpp"
 
 #include <system_error>
 
@@ -53,6 +53,7 @@ namespace error_library = std;
 #define LOCKSTEP_DETAIL_NO_FRAME_RECYCLING 1
 #endif
 
+#ifdef LOCKSTEP_DETAIL_HAS_ELF_LINKER
 namespace lockstep::detail {
 
 // The two modes have inline functions of the same name with different layouts, and a linker would silently keep one of
@@ -66,6 +67,7 @@ namespace lockstep::detail {
 }
 
 }  // namespace lockstep::detail
+#endif
 
 namespace lockstep {
 

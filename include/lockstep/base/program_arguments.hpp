@@ -1,7 +1,8 @@
 // program_arguments: the command line of a small program, as run(argc, argv, work) passes it on.
 #pragma once
 
-#include <charconv>
+#include "lockstep/base/detail/os/numbers.hpp"
+
 #include <cstddef>
 #include <cstdint>
 #include <stdexcept>
@@ -27,10 +28,7 @@ struct program_arguments : std::vector<std::string> {
     if (index >= size()) throw std::invalid_argument(expected + ", and is missing");
     const std::string& text = (*this)[index];
     Number value{};
-    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-    if (error != std::errc() || end != text.data() + text.size()) {
-      throw std::invalid_argument(expected + ", not '" + text + "'");
-    }
+    if (!detail::os::parse_number(text, value)) throw std::invalid_argument(expected + ", not '" + text + "'");
     return value;
   }
 };

@@ -1,6 +1,7 @@
 // env_threads: threads that each run an io_context with a real::env, for blocks that use several cores (raft/host.hpp).
 #pragma once
 
+#include "lockstep/base/detail/os/thread.hpp"
 #include "lockstep/env/real.hpp"
 
 #include LOCKSTEP_ASIO(asio/executor_work_guard.hpp)
@@ -8,7 +9,6 @@
 
 #include <cstddef>
 #include <list>
-#include <thread>
 #include <vector>
 
 namespace lockstep::real {
@@ -32,7 +32,7 @@ class env_threads {
     asio::io_context io{1};
     asio::executor_work_guard<asio::io_context::executor_type> idle{io.get_executor()};
     env environment;
-    std::thread thread{[this] { io.run(); }};
+    detail::os::thread thread{[this] { io.run(); }};
   };
 
   std::list<running> others_;

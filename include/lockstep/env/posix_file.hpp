@@ -65,7 +65,7 @@ class mapping {
   /// Valid until this mapping is destroyed or assigned to.
   [[nodiscard]] bytes_view bytes() const noexcept { return bytes_; }
   /// Reads a part of bytes() into memory. Returns its front, up to the first page that would raise SIGBUS. Before
-  /// Linux 5.14 it cannot tell, and returns all of it.
+  /// Linux 5.14 and on macOS it cannot tell, and returns all of it.
   [[nodiscard]] bytes_view load(bytes_view part) const noexcept;
   /// Takes a part of bytes() out of the page tables; it stays readable. The destructor takes time for each page that
   /// is still there, so call this while reading a large file once.

@@ -1,6 +1,7 @@
 // real::env: the environment on Asio sockets and timers, POSIX files and the system's randomness.
 #pragma once
 
+#include "lockstep/base/detail/os/process.hpp"
 #include "lockstep/base/errors.hpp"
 #include "lockstep/base/random.hpp"
 #include "lockstep/env/descriptors.hpp"
@@ -66,13 +67,9 @@ class env {
   }
   /// A clock that costs a fraction of now(), and advances in steps of a few milliseconds. Compare it only with itself.
   [[nodiscard]] time_point coarse_now() const noexcept {
-#ifdef CLOCK_MONOTONIC_COARSE
     timespec read{};
-    (void)::clock_gettime(CLOCK_MONOTONIC_COARSE, &read);
+    (void)::clock_gettime(detail::os::coarse_clock, &read);
     return time_point(std::chrono::seconds(read.tv_sec) + duration(read.tv_nsec));
-#else
-    return now();
-#endif
   }
   /// The system's wall clock, which may jump. Use now() for timeouts.
   [[nodiscard]] wall_time wall_now() const noexcept { return std::chrono::system_clock::now(); }

@@ -147,7 +147,7 @@ class stream {
   /// An encrypted stream always reports would_block.
   std::size_t write_now(std::span<const bytes_view> gather, error_code& ec);
 
-  /// Opens a file for send_file_now(). The result is closed if that fails, or if the stream is encrypted.
+  /// Opens a file for send_file_now(). The result is closed if that fails, if the stream is encrypted, and on macOS.
   [[nodiscard]] detail::descriptor open_to_send(const char* path) const noexcept;
   /// Like write_now(), for `count` bytes of a file. It raises no SIGPIPE.
   std::size_t send_file_now(int file, std::uint64_t offset, std::size_t count, error_code& ec);

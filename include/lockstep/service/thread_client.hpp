@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/async/task_group.hpp"
+#include "lockstep/base/detail/os/thread.hpp"
 #include "lockstep/env/real.hpp"
 #include "lockstep/service/typed_client.hpp"
 
@@ -14,7 +15,6 @@
 #include <future>
 #include <optional>
 #include <string>
-#include <thread>
 #include <type_traits>
 #include <utility>
 
@@ -201,7 +201,7 @@ class thread_client {
   typename Service::template client<real::env> client_;
   task_group calls_{io_.get_executor()};
   std::atomic<session_id> session_ = 0;
-  std::thread thread_{[this] { run(); }};  // last: it uses all the others
+  lockstep::detail::os::thread thread_{[this] { run(); }};  // last: it uses all the others
 };
 
 }  // namespace lockstep::replicated

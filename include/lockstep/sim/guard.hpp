@@ -11,9 +11,10 @@
 // The guard intercepts calls through the dynamic linker. It needs glibc, and libstdc++ for std::random_device, both as
 // shared libraries. It cannot see rdtsc, rdrand, syscall(), reads of /dev/urandom, or calls within the C library
 // (timespec_get, waits with a timeout, arc4random). Running seeds twice (explore_options::run_twice) finds those if
-// they affect the run.
+// they affect the run. On macOS this header compiles, and guards nothing.
 #pragma once
 
+#include "lockstep/base/detail/os/system.hpp"
 #include "lockstep/sim/detail/trace_words.hpp"
 #include "lockstep/sim/node.hpp"
 
@@ -53,6 +54,7 @@ inline constexpr const char* instead_of_threads = "a coroutine, and the environm
 }  // namespace lockstep::sim::detail
 
 /// @cond
+#ifdef LOCKSTEP_DETAIL_HAS_ELF_LINKER
 extern "C" {
 
 // A sanitizer must see every thread. clang links its interceptor into the program, where RTLD_NEXT would skip it.
@@ -138,4 +140,5 @@ std::random_device::result_type lockstep_guarded_random_device(std::random_devic
 #endif
 
 }  // extern "C"
+#endif
 /// @endcond

@@ -4,7 +4,7 @@
 // again for the next batch. malloc's own cache of 7 blocks for each size is too small for that, and so is Asio's.
 #pragma once
 
-#include "lockstep/base/language.hpp"
+#include "lockstep/base/detail/os/process.hpp"
 
 #include <cstddef>
 #include <new>
@@ -14,12 +14,7 @@ namespace lockstep::detail {
 
 // AddressSanitizer must see where and when each block ends. It is detected at run time, because a program's units pass
 // blocks to each other and may not all be compiled for it.
-#ifdef __ELF__
-[[gnu::weak]] void address_sanitizer_function(void*) __asm__("__asan_describe_address");
-inline bool has_address_sanitizer() noexcept { return &address_sanitizer_function != nullptr; }
-#else
-inline bool has_address_sanitizer() noexcept { return false; }
-#endif
+using os::has_address_sanitizer;
 
 /// Blocks come from operator new and have its alignment. Any thread may free one, and then keeps it.
 class block_cache {

@@ -48,7 +48,7 @@ LOCKSTEP_DECL void name_lookups::start(const std::shared_ptr<lookup>& added) {
 LOCKSTEP_DECL void name_lookups::work(std::shared_ptr<state> of) {
   // Signals are for the program's own threads.
   sigset_t all;
-  ::sigfillset(&all);
+  sigfillset(&all);  // may be a macro
   ::pthread_sigmask(SIG_BLOCK, &all, nullptr);
   std::unique_lock lock(of->mutex);
   while (!of->pending.empty()) {

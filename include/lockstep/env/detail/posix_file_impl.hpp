@@ -2,27 +2,24 @@
 #pragma once
 
 #include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/detail/os/files.hpp"
+#include "lockstep/base/detail/os/io_vector.hpp"
+#include "lockstep/base/detail/os/pages.hpp"
 #include "lockstep/env/detail/disk_call.hpp"
 #include "lockstep/env/posix_file.hpp"
-
-#include <sys/ioctl.h>
-#include <sys/statvfs.h>
-#include <sys/uio.h>
-#include <sys/vfs.h>
 
 namespace lockstep::real {
 
 namespace detail {
 
 // Some file systems (VirtualBox's shared folders, squashfs) cannot sync a directory and return EINVAL. That counts as
-// success, since they offer nothing better. A directory that can be entered but not read (mode 0711) needs sync(2).
+// success, since they offer nothing better. A directory may allow entering but not reading (mode 0711).
 LOCKSTEP_DECL error_code sync_directory(const std::string& path) {
   const descriptor directory = descriptor::open(path.c_str(), O_RDONLY | O_DIRECTORY);
   if (!directory.is_open() && errno == EACCES && ::access(path.c_str(), X_OK) == 0) {
-    ::sync();
-    return {};
+    return os::sync_unreadable_directory(path.c_str()) == 0 ? error_code() : last_error();
   }
-  if (!directory.is_open() || (::fsync(directory.get()) != 0 && errno != EINVAL)) return last_error();
+  if (!directory.is_open() || (os::sync_directory(directory.get()) != 0 && errno != EINVAL)) return last_error();
   return {};
 }
 
@@ -50,41 +47,18 @@ inline int open_flags(open_mode mode) noexcept {
   return O_RDONLY;
 }
 
-/// Disables copy-on-write on btrfs, where an overwritten block would take new space despite a reservation. This works
-/// only on an empty file. It also disables btrfs's checksums, which leaves the log's own.
-inline void overwrite_in_place([[maybe_unused]] int new_file) noexcept {
-#ifdef __linux__
-  constexpr long btrfs = 0x9123683E;
-  constexpr int no_copy_on_write = 0x00800000;  // FS_NOCOW_FL of linux/fs.h, which defines macros like BLOCK_SIZE
-  struct statfs on {};
-  if (::fstatfs(new_file, &on) != 0 || on.f_type != btrfs) return;
-  int flags = 0;
-  if (::ioctl(new_file, _IOR('f', 1, long), &flags) != 0) return;
-  flags |= no_copy_on_write;
-  (void)::ioctl(new_file, _IOW('f', 2, long), &flags);  // fails unless the file is empty
-#endif
-}
-
 }  // namespace detail
 
 LOCKSTEP_DECL bytes_view mapping::load(bytes_view part) const noexcept {
-#ifdef __linux__
   if (part.empty()) return part;
-  constexpr int populate_read = 22;  // MADV_POPULATE_READ, which older C libraries lack
   static const auto page = static_cast<std::size_t>(::sysconf(_SC_PAGESIZE));
   auto* const base = static_cast<std::byte*>(base_);
-  const auto fails = [base](std::size_t from, std::size_t count) {
-    return ::madvise(base + from, count, populate_read) != 0 && (errno == EFAULT || errno == EHWPOISON);
-  };
   const auto begin = static_cast<std::size_t>(part.data() - base);
   const std::size_t end = begin + part.size();
   std::size_t at = begin - begin % page;
-  if (!fails(at, end - at)) return part;
-  while (at < end && !fails(at, page)) at += page;
+  if (detail::os::load_pages(base + at, end - at)) return part;
+  while (at < end && detail::os::load_pages(base + at, page)) at += page;
   return part.first(std::clamp(at, begin, end) - begin);
-#else
-  return part;
-#endif
 }
 
 LOCKSTEP_DECL void mapping::unload(bytes_view part) const noexcept {
@@ -117,7 +91,7 @@ LOCKSTEP_DECL file file::open(const std::string& path, open_mode mode, const asi
   file result;
   result.fd_ = detail::descriptor::open(path.c_str(), detail::open_flags(mode), 0644);
   ec = result.is_open() ? error_code() : detail::last_error();
-  if (!ec && mode != open_mode::read && mode != open_mode::read_write) detail::overwrite_in_place(result.fd_.get());
+  if (!ec && mode != open_mode::read && mode != open_mode::read_write) detail::os::overwrite_in_place(result.fd_.get());
   result.executor_ = executor;
   result.disk_ = &disk;
   return result;
@@ -127,8 +101,8 @@ LOCKSTEP_DECL std::size_t file::pread(std::uint64_t offset, mutable_bytes buffer
   ec.clear();
   std::size_t done = 0;
   while (done < buffer.size()) {
-    const ssize_t got =
-        ::pread(fd_.get(), buffer.data() + done, buffer.size() - done, static_cast<off_t>(offset + done));
+    const std::size_t wanted = std::min(buffer.size() - done, detail::os::most_io_bytes);
+    const ssize_t got = ::pread(fd_.get(), buffer.data() + done, wanted, static_cast<off_t>(offset + done));
     if (got < 0 && errno == EINTR) continue;
     if (got < 0) ec = detail::last_error();
     if (got <= 0) break;
@@ -144,7 +118,7 @@ struct file::write_and_sync {
 
   error_code operator()() const {
     if (const error_code ec = write_all(fd, offset, from)) return ec;
-    return ::fdatasync(fd) == 0 ? error_code() : detail::last_error();
+    return detail::os::sync_file(fd) == 0 ? error_code() : detail::last_error();
   }
 };
 
@@ -158,10 +132,9 @@ LOCKSTEP_DECL awaitable<error_code> file::pwrite_datasync(std::uint64_t offset, 
 }
 
 LOCKSTEP_DECL void file::allocate(std::uint64_t offset, std::uint64_t length, error_code& ec) {
-#ifdef FALLOC_FL_KEEP_SIZE
   // A profiler's signals can interrupt every attempt. The call then counts as not supported.
   for (int tries = 0; tries < 10; ++tries) {
-    const int rc = ::fallocate(fd_.get(), FALLOC_FL_KEEP_SIZE, static_cast<off_t>(offset), static_cast<off_t>(length));
+    const int rc = detail::os::allocate(fd_.get(), static_cast<off_t>(offset), static_cast<off_t>(length));
     ec = rc == 0 ? error_code() : detail::last_error();
     if (ec != std::errc::interrupted) break;
   }
@@ -169,10 +142,6 @@ LOCKSTEP_DECL void file::allocate(std::uint64_t offset, std::uint64_t length, er
       ec == std::errc::interrupted) {
     ec = generic_error(std::errc::not_supported);
   }
-#else
-  (void)offset, (void)length;
-  ec = generic_error(std::errc::not_supported);
-#endif
 }
 
 LOCKSTEP_DECL std::uint64_t file::size(error_code& ec) const {
@@ -194,27 +163,15 @@ LOCKSTEP_DECL bool file::is_at(const std::string& path, bytes_view beginning) co
 }
 
 LOCKSTEP_DECL std::optional<std::uint64_t> file::free_space() const noexcept {
-  struct statvfs status {};
-  if (::fstatvfs(fd_.get(), &status) != 0) return std::nullopt;
-  return std::uint64_t{status.f_bavail} * status.f_frsize;
+  return detail::os::free_space(fd_.get());
 }
 
 LOCKSTEP_DECL error_code file::write_all(int fd, std::uint64_t offset, std::span<const bytes_view> from) {
-  constexpr std::size_t most = 64;
   std::size_t skip = 0;  // bytes of from.front() that are written already
   while (!from.empty()) {
-    if (from.front().empty()) {  // an empty write would look like a failed one
-      from = from.subspan(1);
-      continue;
-    }
-    std::array<iovec, most> gather;
-    std::size_t count = 0;
-    for (; count < std::min(from.size(), most); ++count) {
-      gather[count] = {const_cast<std::byte*>(from[count].data()), from[count].size()};
-    }
-    gather[0].iov_base = static_cast<std::byte*>(gather[0].iov_base) + skip;
-    gather[0].iov_len -= skip;
-    const ssize_t wrote = ::pwritev(fd, gather.data(), static_cast<int>(count), static_cast<off_t>(offset));
+    const detail::os::io_vector next(from, skip);
+    if (next.count == 0) break;
+    const ssize_t wrote = ::pwritev(fd, next.parts.data(), next.count, static_cast<off_t>(offset));
     if (wrote < 0 && errno == EINTR) continue;
     if (wrote < 0) return detail::last_error();
     offset += static_cast<std::uint64_t>(wrote);

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/detail/os/files.hpp"
 #include "lockstep/base/paths.hpp"
 #include "lockstep/env/detail/posix_file_impl.hpp"
 #include "lockstep/env/detail/socket_impl.hpp"
@@ -18,7 +19,6 @@
 
 #include <dirent.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 namespace lockstep::real {
@@ -29,8 +29,8 @@ LOCKSTEP_DECL env::env(asio::any_io_executor executor, env_options options)
       names_(executor_),
       random_state_(options.seed),
       encryption_(std::move(options.encryption)) {
-  if (random_state_ == 0 && ::getrandom(&random_state_, sizeof random_state_, 0) != sizeof random_state_) {
-    throw system_error(os_error(errno), "getrandom");
+  if (random_state_ == 0 && ::getentropy(&random_state_, sizeof random_state_) != 0) {
+    throw system_error(os_error(errno), "getentropy");
   }
 }
 
@@ -82,9 +82,7 @@ LOCKSTEP_DECL void env::remove_file(const std::string& path, content is, error_c
 // These three do without <filesystem>, which would cost each header-only file half a second.
 
 LOCKSTEP_DECL std::optional<std::uint64_t> env::free_space(const std::string& path) noexcept {
-  struct statvfs disk {};
-  if (::statvfs(path.c_str(), &disk) != 0) return std::nullopt;
-  return std::uint64_t{disk.f_bavail} * disk.f_frsize;
+  return detail::os::free_space(path.c_str());
 }
 
 LOCKSTEP_DECL std::string env::absolute(const std::string& path) const {

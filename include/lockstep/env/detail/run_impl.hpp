@@ -3,19 +3,12 @@
 
 #include "lockstep/async/detail/spawn.hpp"
 #include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/detail/os/process.hpp"
 #include "lockstep/run.hpp"
 
 #include <optional>
 
 namespace lockstep::detail {
-
-inline std::string program_name() {
-#ifdef __GLIBC__
-  return program_invocation_short_name;
-#else
-  return "error";
-#endif
-}
 
 /// Replaces control characters, which a terminal would interpret. A part of an error's text may come from a peer.
 inline std::string as_one_line(std::string_view text) {
@@ -40,7 +33,7 @@ LOCKSTEP_DECL int report_end(const std::exception_ptr& failure, cancellation_is 
   } catch (...) {
     // keeps the default text
   }
-  std::fprintf(stderr, "%s: %s\n", program_name().c_str(), as_one_line(text).c_str());
+  std::fprintf(stderr, "%s: %s\n", os::program_name(), as_one_line(text).c_str());
   return 1;
 }
 

@@ -2,12 +2,9 @@
 #pragma once
 
 #include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/detail/os/io_vector.hpp"
+#include "lockstep/base/detail/os/sockets.hpp"
 #include "lockstep/env/socket.hpp"
-
-#include <signal.h>
-#ifdef __linux__
-#include <sys/sendfile.h>
-#endif
 
 namespace lockstep::real {
 
@@ -33,7 +30,7 @@ inline void watch_for_vanished_host(int tcp_socket) noexcept {
   const auto set = [tcp_socket](int level, int name, int value) {
     (void)::setsockopt(tcp_socket, level, name, &value, sizeof value);
   };
-  set(IPPROTO_TCP, TCP_KEEPIDLE, 30);
+  set(IPPROTO_TCP, os::tcp_keepalive_idle, 30);
   set(IPPROTO_TCP, TCP_KEEPINTVL, 10);
   set(IPPROTO_TCP, TCP_KEEPCNT, 3);
   set(SOL_SOCKET, SO_KEEPALIVE, 1);
@@ -51,6 +48,7 @@ struct start_handshake {
 
 LOCKSTEP_DECL stream::stream(detail::generic_socket socket) : socket_(std::move(socket)) {
   detail::close_on_exec(socket_.native_handle());
+  detail::os::suppress_sigpipe(socket_.native_handle());
   const int on = 1;
   const bool is_tcp = ::setsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) == 0;
   if (is_tcp) detail::watch_for_vanished_host(socket_.native_handle());
@@ -67,14 +65,7 @@ LOCKSTEP_DECL std::size_t stream::write_now(std::span<const bytes_view> gather, 
     ec = asio::error::would_block;
     return 0;
   }
-  constexpr std::size_t most = 64;
-  std::array<iovec, most> parts;
-  std::size_t count = 0;
-  for (const bytes_view each : gather) {
-    if (count == most) break;
-    // Skip empty buffers: a call that sends nothing would look like a full stream.
-    if (!each.empty()) parts[count++] = {const_cast<std::byte*>(each.data()), each.size()};
-  }
+  auto [parts, count] = detail::os::io_vector(gather);
   msghdr message{};
   message.msg_iov = parts.data();
   message.msg_iovlen = count;
@@ -95,28 +86,13 @@ LOCKSTEP_DECL std::size_t stream::write_now(std::span<const bytes_view> gather, 
 
 // Not by descriptor::open(), because the logs need the reserve, and a slow peer may keep this file open for long.
 LOCKSTEP_DECL detail::descriptor stream::open_to_send(const char* path) const noexcept {
-  return detail::descriptor(encrypted_ || !path ? -1 : ::open(path, O_RDONLY | O_CLOEXEC));
+  return detail::descriptor(!detail::os::sends_files || encrypted_ || !path ? -1 : ::open(path, O_RDONLY | O_CLOEXEC));
 }
 
-// sendfile() has no MSG_NOSIGNAL. So this blocks the signal, and takes it if the call may have raised it.
 LOCKSTEP_DECL std::size_t stream::send_file_now(int file, std::uint64_t offset, std::size_t count, error_code& ec) {
-#ifdef __linux__
-  sigset_t broken_pipe, before;
-  ::sigemptyset(&broken_pipe);
-  ::sigaddset(&broken_pipe, SIGPIPE);
-  ::pthread_sigmask(SIG_BLOCK, &broken_pipe, &before);
-  auto from = static_cast<off_t>(offset);
-  const ssize_t sent = ::sendfile(socket_.native_handle(), file, &from, count);
+  const ssize_t sent = detail::os::send_file(socket_.native_handle(), file, static_cast<off_t>(offset), count);
   ec.assign(sent < 0 ? errno : 0, asio::error::get_system_category());
-  const timespec at_once{};
-  if (sent != static_cast<ssize_t>(count)) (void)::sigtimedwait(&broken_pipe, nullptr, &at_once);
-  ::pthread_sigmask(SIG_SETMASK, &before, nullptr);
   return static_cast<std::size_t>(std::max<ssize_t>(sent, 0));
-#else
-  (void)file, (void)offset, (void)count;
-  ec = asio::error::operation_not_supported;
-  return 0;
-#endif
 }
 
 LOCKSTEP_DECL void stream::shutdown_send(error_code& ec) {
@@ -173,12 +149,17 @@ LOCKSTEP_DECL acceptor acceptor::listen(const asio::any_io_executor& executor, c
   if (!ec) result.socket_.bind(endpoint, ec);
   if (!ec) result.unix_path_ = local_endpoint.path;
   if (!ec) result.socket_.listen(asio::socket_base::max_listen_connections, ec);
+  if (ec) result.close();  // accept() would take its EINVAL for a peer that has left
   return result;
 }
 
 LOCKSTEP_DECL awaitable<stream> acceptor::accept() {
   detail::generic_socket peer(socket_.get_executor());
-  co_await socket_.async_accept(peer, use_awaitable);
+  error_code ec;
+  do {
+    co_await socket_.async_accept(peer, asio::redirect_error(use_awaitable, ec));
+  } while (detail::os::has_left_before_accept(ec.value()));
+  if (ec) throw system_error(ec);
   stream accepted(std::move(peer));
   if (encryption_) accepted.encrypt(*encryption_, encryption::side::server);
   co_return std::move(accepted);

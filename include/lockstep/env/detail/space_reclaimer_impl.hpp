@@ -2,27 +2,16 @@
 #pragma once
 
 #include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/detail/os/files.hpp"
 #include "lockstep/base/paths.hpp"
 #include "lockstep/env/descriptors.hpp"
 #include "lockstep/env/space_reclaimer.hpp"
 
 #include <sys/stat.h>
-#include <sys/statvfs.h>
-#include <sys/vfs.h>
 
 #include <algorithm>
-#include <csignal>
 
 namespace lockstep::real::detail {
-
-// Not so on overlayfs, where a mapping refers to the underlying file, or on a network file system.
-inline bool leases_reveal_all_readers(int file) noexcept {
-  constexpr std::uint32_t ext4 = 0xEF53, xfs = 0x58465342, btrfs = 0x9123683E, tmpfs = 0x01021994;
-  struct statfs on {};
-  if (::fstatfs(file, &on) != 0) return false;
-  const auto type = static_cast<std::uint32_t>(on.f_type);
-  return type == ext4 || type == xfs || type == btrfs || type == tmpfs;
-}
 
 LOCKSTEP_DECL space_reclaimer::~space_reclaimer() {
   {
@@ -39,9 +28,7 @@ LOCKSTEP_DECL descriptor space_reclaimer::hold(const std::string& path) const {
   if (::lstat(path.c_str(), &named) != 0 || !S_ISREG(named.st_mode) || named.st_nlink != 1) return {};
   const auto bytes = static_cast<std::uint64_t>(named.st_size);
   if (bytes < least_file_bytes || pending() >= most_files || !descriptors_left(spare_descriptors)) return {};
-  struct statvfs disk {};
-  if (::statvfs(path.c_str(), &disk) != 0) return {};
-  if (std::uint64_t{disk.f_bavail} * disk.f_frsize < least_free_bytes + 2 * bytes) return {};
+  if (os::free_space(path.c_str()).value_or(0) < least_free_bytes + 2 * bytes) return {};
   return descriptor(::open(path.c_str(), O_RDWR | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK));
 }
 
@@ -71,21 +58,16 @@ LOCKSTEP_DECL std::size_t space_reclaimer::pending() const {
   return files_.size();
 }
 
-// A reader in any process may still have the file open or mapped, and must see all of it. The kernel grants a write
-// lease only if there is no such reader. Where leases do not work, the file is closed whole.
-LOCKSTEP_DECL auto space_reclaimer::shrink([[maybe_unused]] int file, [[maybe_unused]] content is) noexcept
-    -> progress {
-#ifdef F_SETLEASE
-  if (!leases_reveal_all_readers(file)) return progress::done;
-  (void)::fcntl(file, F_SETSIG, SIGURG);  // the default for a broken lease, SIGIO, would end the process
-  if (::fcntl(file, F_SETLEASE, F_WRLCK) != 0) return errno == EAGAIN ? progress::must_wait : progress::done;
-  (void)::fcntl(file, F_SETLEASE, F_UNLCK);
+// A reader in any process may still have the file open or mapped, and must see all of it. Where the system cannot
+// tell, the file is closed whole.
+LOCKSTEP_DECL auto space_reclaimer::shrink(int file, content is) noexcept -> progress {
+  const os::readers others = os::other_readers(file);
+  if (others != os::readers::none) return others == os::readers::some ? progress::must_wait : progress::done;
   struct stat opened {};
   if (::fstat(file, &opened) != 0 || opened.st_size == 0) return progress::done;
   const off_t left = std::max<off_t>(opened.st_size - static_cast<off_t>(step_bytes), 0);
   // The sync keeps a journalling file system from freeing many steps in the commit that a log waits for.
-  if (::ftruncate(file, left) == 0 && (is == content::unsynced || ::fdatasync(file) == 0)) return progress::shrunk;
-#endif
+  if (::ftruncate(file, left) == 0 && (is == content::unsynced || os::sync_file(file) == 0)) return progress::shrunk;
   return progress::done;
 }
 

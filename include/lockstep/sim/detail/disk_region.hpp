@@ -6,6 +6,8 @@
 // of what a simulated file costs.
 #pragma once
 
+#include "lockstep/base/detail/os/pages.hpp"
+
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -65,7 +67,7 @@ class address_space_pool {
       return;
     }
     if (used > most_resident) {
-      ::madvise(returned.base + most_resident, returned.accessible - most_resident, MADV_DONTNEED);
+      lockstep::detail::os::clear_pages(returned.base + most_resident, returned.accessible - most_resident);
     }
     std::memset(returned.base, 0, static_cast<std::size_t>(std::min(used, most_resident)));
     if (pool->spare_.capacity() == 0) pool->spare_.reserve(most_spare);
@@ -130,7 +132,7 @@ class disk_region {
     const std::uint64_t whole_pages = rounded(size);
     std::uint64_t up_to = size_;
     if (size_ > whole_pages + worth_a_call) {
-      ::madvise(space_.base + whole_pages, space_.accessible - whole_pages, MADV_DONTNEED);
+      lockstep::detail::os::clear_pages(space_.base + whole_pages, space_.accessible - whole_pages);
       up_to = whole_pages;
     }
     std::memset(space_.base + size, 0, static_cast<std::size_t>(up_to - size));

@@ -1,6 +1,7 @@
 // Runs seeds, and shrinks and explains failures. See sim/explore.hpp.
 #pragma once
 
+#include "lockstep/base/detail/os/thread.hpp"
 #include "lockstep/sim/detail/decl.hpp"
 #include "lockstep/sim/explore.hpp"
 
@@ -304,10 +305,10 @@ LOCKSTEP_SIM_DECL exploration explore(const scenario& subject, const explore_opt
   };
 
   const std::size_t jobs = options.jobs != 0 ? options.jobs : std::max(1u, std::thread::hardware_concurrency());
-  std::vector<std::thread> threads;
+  std::vector<lockstep::detail::os::thread> threads;
   for (std::size_t i = 1; i < jobs; ++i) threads.emplace_back(work);
   work();
-  for (std::thread& each : threads) each.join();
+  for (auto& each : threads) each.join();
   exploration all = std::move(results.all);
   all.seconds = results.seconds();
   if (results.failed) {
