@@ -80,4 +80,14 @@ using asio::experimental::as_tuple;
 /// Returns whether `ec` is Asio's error for a cancelled operation.
 inline bool is_cancelled(const error_code& ec) noexcept { return ec == asio::error::operation_aborted; }
 
+namespace detail {
+#pragma push_macro("emit")  // a keyword of Qt
+#undef emit
+inline void emit_cancellation(asio::cancellation_signal& on,
+                              asio::cancellation_type type = asio::cancellation_type::terminal) {
+  on.emit(type);
+}
+#pragma pop_macro("emit")
+}  // namespace detail
+
 }  // namespace lockstep

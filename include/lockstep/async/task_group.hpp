@@ -64,7 +64,7 @@ class task_group {
     void cancel() {
       cancelled = true;
       // Advance first: a child that ends inside emit() erases itself.
-      for (auto child = children.begin(); child != children.end();) (child++)->emit(asio::cancellation_type::terminal);
+      for (auto child = children.begin(); child != children.end();) detail::emit_cancellation(*child++);
     }
   };
 

@@ -317,7 +317,7 @@ class core {
   void announce();
   message& send(node_id to, message_type type);
   void answer(const message& in);
-  void emit(event::what is, node_id node, epoch_t epoch) { effects_.events.push_back({is, node, epoch}); }
+  void report(event::what is, node_id node, epoch_t epoch) { effects_.events.push_back({is, node, epoch}); }
   void record_change(const std::string& why) { last_change_ = "epoch " + std::to_string(hard_.epoch) + ": " + why; }
   void set_peers(instant heard);
   peer* find_peer(node_id id);

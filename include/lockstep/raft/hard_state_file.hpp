@@ -41,8 +41,12 @@ using node_storage::state_format::end_offset;
 using node_storage::state_format::file_name;
 using node_storage::state_format::slot;
 using node_storage::state_format::slot_bytes;
-using node_storage::state_format::slots;
+using node_storage::state_format::slot_count;
 using node_storage::state_format::version;
+#pragma push_macro("slots")  // a keyword of Qt
+#undef slots
+using node_storage::state_format::slots;
+#pragma pop_macro("slots")
 
 inline constexpr std::size_t copy_used = end_offset<hard_state>;
 

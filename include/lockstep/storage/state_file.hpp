@@ -157,7 +157,7 @@ awaitable<void> basic_state_file<Env, State>::create(Env& env, const std::vector
   error_code ec = co_await env.sync_directory(file_paths::parent(directory_), where_);
   const std::string temporary = path() + std::string(file_paths::temporary_suffix);
   if (!ec) shared_->file = env.open(temporary, open_mode::truncate, ec);
-  for (std::uint64_t sequence = 0; sequence < state_format::slots && !ec; ++sequence) {
+  for (std::uint64_t sequence = 0; sequence < state_format::slot_count && !ec; ++sequence) {
     ec = co_await write_slot(sequence, State());
   }
   if (!ec) env.rename(temporary, path(), ec);  // open() syncs the directory
@@ -168,11 +168,11 @@ template <environment Env, class State>
 void basic_state_file<Env, State>::read() {
   error_code ec;
   const std::uint64_t size = shared_->file.size(ec);
-  if (!ec && size != state_format::slots * state_format::slot_bytes) {
+  if (!ec && size != state_format::slot_count * state_format::slot_bytes) {
     throw corrupt("it is " + std::to_string(size) + " bytes long");
   }
   std::optional<state_format::slot<State>> newest;
-  for (std::size_t number = 0; number < state_format::slots && !ec; ++number) {
+  for (std::size_t number = 0; number < state_format::slot_count && !ec; ++number) {
     (void)shared_->file.pread(number * state_format::slot_bytes, shared_->page, ec);
     if (ec) break;
     auto found = state_format::slot<State>::decode(shared_->page, number);
@@ -199,7 +199,7 @@ awaitable<error_code> basic_state_file<Env, State>::write_slot(std::uint64_t seq
   state_format::encode_slot(shared_->page, sequence, state, identity_);
   const bytes_view page(shared_->page);
   const std::span<const bytes_view> gather(&page, 1);
-  const std::uint64_t offset = sequence % state_format::slots * state_format::slot_bytes;
+  const std::uint64_t offset = sequence % state_format::slot_count * state_format::slot_bytes;
   co_return co_await shared_->file.pwrite_datasync(offset, gather, where_);
 }
 

@@ -66,7 +66,11 @@ inline constexpr std::size_t check_offset = 96 + 8 * std::tuple_size_v<typename 
 template <class State>
 inline constexpr std::size_t end_offset = check_offset<State> + 32;
 inline constexpr std::size_t slot_bytes = 4096;
-inline constexpr std::size_t slots = 2;
+inline constexpr std::size_t slot_count = 2;  ///< in each file
+#pragma push_macro("slots")                   // a keyword of Qt
+#undef slots
+inline constexpr std::size_t slots = slot_count;  ///< its former name
+#pragma pop_macro("slots")
 
 /// @param page  slot_bytes long.
 template <class State>
@@ -128,8 +132,8 @@ std::optional<slot<State>> slot<State>::decode(bytes_view page, std::size_t numb
     const bool knows_group = group != 0 || founders != 0 || group_check != 0;
     const bool good = load_le<std::uint64_t>(from) == state_layout<State>::magic &&
                       load_le<std::uint32_t>(from + 8) == version &&
-                      load_le<std::uint64_t>(from + check) == xxh3_64({from, check}) && sequence % slots == number &&
-                      length <= max_cluster_bytes && group <= ~std::uint32_t{0} &&
+                      load_le<std::uint64_t>(from + check) == xxh3_64({from, check}) &&
+                      sequence % slot_count == number && length <= max_cluster_bytes && group <= ~std::uint32_t{0} &&
                       (!knows_group || group_check == xxh3_64({from, check + 24}));
     if (!good || (newest && newest->sequence >= sequence)) continue;
     newest.emplace();

@@ -29,7 +29,7 @@ struct handler_with_slot {
 struct cancellation_relay {
   void operator()(asio::cancellation_type type) {
     if (begun) {
-      signal.emit(type);
+      emit_cancellation(signal, type);
     } else {
       held |= type;
     }
@@ -43,7 +43,7 @@ struct cancellation_relay {
 /// Runs `work`, and then keeps Asio's own last `co_await` from throwing.
 inline awaitable<void> end_without_throwing_in_asio(awaitable<void> work, cancellation_relay& relay) {
   relay.begun = true;
-  if (relay.held != asio::cancellation_type::none) relay.signal.emit(relay.held);
+  if (relay.held != asio::cancellation_type::none) emit_cancellation(relay.signal, relay.held);
   std::exception_ptr failure;
   try {
     co_await std::move(work);

@@ -30,7 +30,7 @@ LOCKSTEP_SEQUENCER_DECL void core::campaign(const std::string& why) {
   if (!may_campaign()) return probe_for_leader(why);
   record_change(why);
   ++round_;
-  emit(event::what::election_begun, options_.id, next_epoch());
+  report(event::what::election_begun, options_.id, next_epoch());
   state_.emplace<campaigning>().until = jittered_deadline(options_.answer_timeout);
   announce();
   conclude_if_all_answered();
@@ -89,23 +89,23 @@ LOCKSTEP_SEQUENCER_DECL void core::become_leader() {
   state_.emplace<leading>().heartbeat_due = now_ + options_.heartbeat_interval;
   passed_over_.clear();
   for (peer& each : peers_) each.heard = confirmed;
-  emit(event::what::became_leader, options_.id, hard_.epoch);
+  report(event::what::became_leader, options_.id, hard_.epoch);
   announce();
 }
 
 LOCKSTEP_SEQUENCER_DECL void core::become_follower(const message& in) {
   const bool is_new_epoch = in.epoch > hard_.epoch;
   if (!is_new_epoch && leader() == in.from) return;
-  if (leads()) emit(event::what::stepped_down, options_.id, hard_.epoch);
+  if (leads()) report(event::what::stepped_down, options_.id, hard_.epoch);
   if (is_new_epoch) enter_epoch(in.epoch, in.from);
   passed_over_.clear();
   state_ = following{in.from};
   record_change("node " + std::to_string(in.from) + " leads");
-  emit(event::what::leader_known, in.from, hard_.epoch);
+  report(event::what::leader_known, in.from, hard_.epoch);
 }
 
 LOCKSTEP_SEQUENCER_DECL void core::step_down(const std::string& why) {
-  emit(event::what::stepped_down, options_.id, hard_.epoch);
+  report(event::what::stepped_down, options_.id, hard_.epoch);
   probe_for_leader(why);
 }
 
@@ -115,7 +115,7 @@ LOCKSTEP_SEQUENCER_DECL void core::on_unreachable(node_id other, const std::stri
   const bool was_reachable = std::exchange(lost->reachable, false);
   const waiting* const wait = std::get_if<waiting>(&state_);
   if (leader() == other) {
-    emit(event::what::leader_lost, other, hard_.epoch);
+    report(event::what::leader_lost, other, hard_.epoch);
     campaign(why);
   } else if (wait && wait->for_node == other && was_reachable) {
     campaign(why);
@@ -140,7 +140,7 @@ LOCKSTEP_SEQUENCER_DECL void core::on_probe(const message& in) {
   if (was_leader && in.epoch < hard_.epoch) return;  // sent before it became leader
   answer(in);
   if (!was_leader) return;
-  emit(event::what::leader_lost, in.from, hard_.epoch);
+  report(event::what::leader_lost, in.from, hard_.epoch);
   campaign("its leader asks who leads");
 }
 
@@ -153,7 +153,7 @@ LOCKSTEP_SEQUENCER_DECL void core::on_election(const message& in) {
   if (was_leader && in.epoch < hard_.epoch) return;  // sent before it became leader
   answer(in);
   if (was_leader) {
-    emit(event::what::leader_lost, in.from, hard_.epoch);
+    report(event::what::leader_lost, in.from, hard_.epoch);
     wait_for(outranked_by(in) ? in.from : 0, "its leader holds an election");
   }
   if (std::holds_alternative<following>(state_)) return;
@@ -200,7 +200,7 @@ LOCKSTEP_SEQUENCER_DECL void core::on_claim(const message& in) {
   const bool has_other_leader = heard != 0 && heard != in.from;
   const bool granted = is_free && !has_other_leader;
   if (granted) {
-    if (heard != 0) emit(event::what::leader_lost, heard, hard_.epoch);
+    if (heard != 0) report(event::what::leader_lost, heard, hard_.epoch);
     enter_epoch(in.epoch, in.from);
     promise_to(in.from);
     wait_for(in.from, "it agreed to node " + std::to_string(in.from));
@@ -250,7 +250,7 @@ LOCKSTEP_SEQUENCER_DECL void core::on_heartbeat_reply(const message& in) {
     instant& heard = find_peer(in.from)->heard;
     heard = std::max(heard, confirmed_at(in));
   } else {
-    emit(event::what::stepped_down, options_.id, hard_.epoch);
+    report(event::what::stepped_down, options_.id, hard_.epoch);
     campaign("node " + std::to_string(in.leader) + " has led the same epoch");
   }
 }

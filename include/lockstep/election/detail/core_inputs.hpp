@@ -127,7 +127,7 @@ LOCKSTEP_SEQUENCER_DECL const effects& core::change_members(quorums::majority me
   const bool is_member = members_.contains(options_.id);
   const node_id followed = leads() ? 0 : leader();
   if (followed != 0 && !members_.contains(followed)) {
-    emit(event::what::leader_lost, followed, hard_.epoch);
+    report(event::what::leader_lost, followed, hard_.epoch);
     probe_for_leader("its leader is no longer a member");
   } else if (leads() && !is_member) {
     step_down("it is no longer a member");
@@ -153,7 +153,7 @@ LOCKSTEP_SEQUENCER_DECL const effects& core::hear_of_epoch(epoch_t epoch, instan
 LOCKSTEP_SEQUENCER_DECL const effects& core::end_epoch(epoch_t epoch, instant now) {
   begin(now);
   if (epoch < hard_.epoch || epoch >= max_epoch) return done();
-  if (leader() != 0) emit(leads() ? event::what::stepped_down : event::what::leader_lost, leader(), hard_.epoch);
+  if (leader() != 0) report(leads() ? event::what::stepped_down : event::what::leader_lost, leader(), hard_.epoch);
   enter_epoch(epoch + 1, 0);
   probe_for_leader("it cannot go on in epoch " + std::to_string(epoch));
   return done();

@@ -77,13 +77,13 @@ struct event_loop {
 LOCKSTEP_DECL int run_cancellable(real::env_options options, const plain_work& work) {
   event_loop loop(std::move(options));
   asio::cancellation_signal stop;
-  asio::signal_set signals(loop.io, SIGINT, SIGTERM);
+  asio::signal_set interrupts(loop.io, SIGINT, SIGTERM);
   cancellation_is cancellation = cancellation_is::failure;
-  signals.async_wait([&](const error_code& error, int) {
+  interrupts.async_wait([&](const error_code& error, int) {
     if (error) return;
     cancellation = cancellation_is::expected;
-    signals.clear();  // restores the default actions
-    stop.emit(asio::cancellation_type::terminal);
+    interrupts.clear();  // restores the default actions
+    emit_cancellation(stop);
   });
   std::optional<awaitable<void>> task;
   try {

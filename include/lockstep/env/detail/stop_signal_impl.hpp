@@ -8,17 +8,18 @@ namespace lockstep {
 
 // Shared with the handler that waits for the signal, which may run after this object is gone.
 struct stop_signal::waiting {
-  waiting(const asio::any_io_executor& executor, stop_signal& owner) : signals(executor, SIGINT, SIGTERM), of(&owner) {}
-  asio::signal_set signals;
+  waiting(const asio::any_io_executor& executor, stop_signal& owner)
+      : interrupts(executor, SIGINT, SIGTERM), of(&owner) {}
+  asio::signal_set interrupts;
   stop_signal* of;
   bool had_first = false;  // another signal ends the process
 };
 
 LOCKSTEP_DECL stop_signal::stop_signal(const asio::any_io_executor& executor)
     : closing_(executor), waiting_(std::make_shared<waiting>(executor, *this)) {
-  waiting_->signals.async_wait([here = waiting_](const error_code& error, int signal_number) {
+  waiting_->interrupts.async_wait([here = waiting_](const error_code& error, int signal_number) {
     if (error || !here->of) return;
-    here->signals.clear();
+    here->interrupts.clear();
     here->had_first = true;
     std::signal(SIGINT, exit_now);
     std::signal(SIGTERM, exit_now);
@@ -30,8 +31,8 @@ LOCKSTEP_DECL stop_signal::stop_signal(const asio::any_io_executor& executor)
 LOCKSTEP_DECL stop_signal::~stop_signal() {
   waiting_->of = nullptr;
   error_code ignored;
-  waiting_->signals.clear(ignored);
-  waiting_->signals.cancel(ignored);
+  waiting_->interrupts.clear(ignored);
+  waiting_->interrupts.cancel(ignored);
   if (!waiting_->had_first) return;
   std::signal(SIGINT, SIG_DFL);
   std::signal(SIGTERM, SIG_DFL);

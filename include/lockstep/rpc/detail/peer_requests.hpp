@@ -132,7 +132,7 @@ inline void peer_state<Env, Stream>::interrupt(worker& of, stop_t why) {
   if (!of.handler || of.stopped != stop_t::no) return;
   of.stopped = why;
   served_.erase(of.id);
-  of.stop.emit(asio::cancellation_type::terminal);
+  emit_cancellation(of.stop);
 }
 
 template <class Env, class Stream>

@@ -69,8 +69,8 @@ class connection final : public real::encrypted_socket, public std::enable_share
 
   void cancel(operation which) override {
     if (state_ == state::ready) {
-      if (which == operation::read) stop_read_.emit(asio::cancellation_type::terminal);
-      if (which == operation::write) stop_write_.emit(asio::cancellation_type::terminal);
+      if (which == operation::read) lockstep::detail::emit_cancellation(stop_read_);
+      if (which == operation::write) lockstep::detail::emit_cancellation(stop_write_);
     } else if (waiting_.size() == 1) {
       encrypted_socket::cancel(which);  // no other operation needs the handshake
     } else {
