@@ -2,13 +2,21 @@
 # simulator with the blocks for sim::env. They are built in the user's project, with its compiler and its directory's
 # flags, and only if a target links them.
 
+# A static library that also links into a shared one.
+function(lockstep_add_static target)
+  add_library(${target} STATIC EXCLUDE_FROM_ALL ${ARGN})
+  set_target_properties(${target} PROPERTIES POSITION_INDEPENDENT_CODE ON)
+  # With -fPIC alone, g++ would not inline the library's functions into each other.
+  target_compile_options(${target} PRIVATE $<$<CXX_COMPILER_ID:GNU>:-fno-semantic-interposition>)
+endfunction()
+
 if(TARGET lockstep::compiled OR CMAKE_VERSION VERSION_LESS 3.18)
   return()
 endif()
 
 # One unit for each header, so that they compile in parallel.
 function(lockstep_add_compiled name)
-  add_library(lockstep_${name} STATIC EXCLUDE_FROM_ALL)
+  lockstep_add_static(lockstep_${name})
   add_library(lockstep::${name} ALIAS lockstep_${name})
   foreach(header IN LISTS ARGN)
     set(unit "${CMAKE_CURRENT_BINARY_DIR}/lockstep_units/${header}.cpp")

@@ -38,7 +38,7 @@ function(lockstep_add_prkdb root)
 
   include("${root}/prkdb/sources.cmake")
   include("${root}/kit/http/page.cmake")
-  add_library(lockstep_prkdb STATIC EXCLUDE_FROM_ALL)
+  lockstep_add_static(lockstep_prkdb)
   add_library(lockstep::prkdb ALIAS lockstep_prkdb)
   foreach(part IN ITEMS core node http kit monitoring)  # one unit each, since its files share their templates
     list(TRANSFORM prkdb_${part}_sources REPLACE "^.+$" "#include \"\\0\"\n" OUTPUT_VARIABLE lines)

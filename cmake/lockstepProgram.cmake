@@ -44,7 +44,7 @@ function(lockstep_add_http root)
     return()
   endif()
 
-  add_library(lockstep_http STATIC EXCLUDE_FROM_ALL "${root}/lockstep/http/listener.cpp")
+  lockstep_add_static(lockstep_http "${root}/lockstep/http/listener.cpp")
   target_include_directories(lockstep_http PUBLIC "${root}")
   target_include_directories(lockstep_http SYSTEM PRIVATE ${includes})
   target_link_libraries(lockstep_http PUBLIC lockstep::compiled_blocks PRIVATE ${libraries})
@@ -66,7 +66,7 @@ function(lockstep_add_program root)
     return()
   endif()
 
-  add_library(lockstep_program STATIC EXCLUDE_FROM_ALL "${root}/lockstep/program.cpp")
+  lockstep_add_static(lockstep_program "${root}/lockstep/program.cpp")
   add_library(lockstep::program ALIAS lockstep_program)
   target_link_libraries(lockstep_program PUBLIC lockstep::compiled lockstep_http CLI11::CLI11
                                          PRIVATE OpenSSL::SSL OpenSSL::Crypto)
