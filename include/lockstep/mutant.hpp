@@ -8,6 +8,7 @@
 // ones, and the linker keeps an arbitrary one of each (ODR).
 #pragma once
 
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/base/invariants.hpp"
 #include "lockstep/mutant/detail/batches.hpp"
 #include "lockstep/mutant/detail/client.hpp"
@@ -86,7 +87,7 @@ struct mutant_choice {
   mutant active = mutant::none;
   std::uint64_t reached = 0;
 };
-inline constinit thread_local mutant_choice chosen_mutant;
+LOCKSTEP_VISIBLE inline constinit thread_local mutant_choice chosen_mutant;
 }  // namespace detail
 
 /// Whether the calling thread runs with this bug. A hook calls it last in its condition, so that times_mutated() counts

@@ -11,7 +11,7 @@
 namespace lockstep::detail::http {
 
 /// A request that deserves the status 400.
-struct bad_request : std::runtime_error {
+struct LOCKSTEP_VISIBLE bad_request : std::runtime_error {
   using std::runtime_error::runtime_error;
 };
 

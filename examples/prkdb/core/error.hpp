@@ -1,6 +1,8 @@
 // error: the reason why a PrkDB request failed.
 #pragma once
 
+#include <lockstep/base/detail/linkage.hpp>
+
 #include <cstdint>
 #include <stdexcept>
 #include <string>
@@ -25,7 +27,7 @@ enum class fault : std::uint32_t {
   refused,  ///< the members of the cluster cannot be changed that way
 };
 
-class error : public std::runtime_error {
+class LOCKSTEP_VISIBLE error : public std::runtime_error {
  public:
   error(fault kind, const std::string& text, std::string leader = {})
       : std::runtime_error(text), kind_(kind), leader_(std::move(leader)) {}

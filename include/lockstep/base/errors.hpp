@@ -3,9 +3,11 @@
 #pragma once
 
 #include "lockstep/base/asio_flavor.hpp"
+#include "lockstep/base/detail/linkage.hpp"
 
 #include <cerrno>
 #include <concepts>
+#include <cstring>
 #include <stdexcept>
 #include <string>
 
@@ -94,14 +96,19 @@ class category final : public error_category {
 }  // namespace detail
 
 /// The category of every error_code that was made from a lockstep::errc.
-inline const error_category& lockstep_category() noexcept {
+LOCKSTEP_VISIBLE inline const error_category& lockstep_category() noexcept {
   static const detail::category instance;
   return instance;
 }
 
 namespace detail {
+/// Also for the code of a plugin that shares no symbols with this one, and so has a category of its own.
+inline bool is_lockstep_error(const error_code& code) noexcept {
+  return code.category() == lockstep_category() || std::strcmp(code.category().name(), lockstep_category().name()) == 0;
+}
+
 /// A system_error whose text is not followed by the code's own message.
-class worded_error : public system_error {
+class LOCKSTEP_VISIBLE worded_error : public system_error {
  public:
   worded_error(error_code code, const std::string& text) : system_error(code), text_(text) {}
   [[nodiscard]] const char* what() const noexcept override { return text_.what(); }
@@ -131,10 +138,10 @@ namespace lockstep {
 
 /// A code that names a cause is also equal to the broader code that earlier releases returned for it.
 inline bool operator==(const error_code& found, errc wanted) noexcept {
-  if (found.category() != lockstep_category()) return false;
   const auto cause = static_cast<errc>(found.value());
-  return cause == wanted || (cause == errc::change_pending && wanted == errc::overloaded) ||
-         (cause == errc::witness && wanted == errc::wrong_node);
+  const bool matches = cause == wanted || (cause == errc::change_pending && wanted == errc::overloaded) ||
+                       (cause == errc::witness && wanted == errc::wrong_node);
+  return matches && detail::is_lockstep_error(found);
 }
 
 /// The same for a std::error_code, where error_code is another type.

@@ -18,7 +18,10 @@ namespace lockstep::real::detail {
 /// The process's reserve. Every file of real::env is opened and closed through it. Thread safety: full.
 class descriptor_reserve {
  public:
-  static descriptor_reserve& of_process();
+  LOCKSTEP_VISIBLE static descriptor_reserve& of_process() {
+    static auto* const instance = new descriptor_reserve;  // never destroyed: files may be closed after main()
+    return *instance;
+  }
 
   /// Reserves `count` more descriptors, as far as free ones exist, until release().
   void keep(std::size_t count);
@@ -78,5 +81,6 @@ class descriptor {
 }  // namespace lockstep::real::detail
 
 #ifndef LOCKSTEP_SEPARATE_COMPILATION
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/env/detail/disk_descriptors_impl.hpp"
 #endif

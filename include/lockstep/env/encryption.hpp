@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/base/asio_flavor.hpp"
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/base/ids.hpp"
 
 #include LOCKSTEP_ASIO(asio/basic_stream_socket.hpp)
@@ -70,7 +71,7 @@ class encryption {
 namespace detail {
 /// Takes --tls-cert, --tls-key and --tls-ca out of a program's arguments. Set in programs that include
 /// lockstep/tls.hpp.
-inline std::shared_ptr<encryption> (*take_encryption)(std::vector<std::string>& arguments) = nullptr;
+LOCKSTEP_VISIBLE inline std::shared_ptr<encryption> (*take_encryption)(std::vector<std::string>& arguments) = nullptr;
 }  // namespace detail
 
 }  // namespace lockstep::real

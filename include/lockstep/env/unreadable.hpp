@@ -11,7 +11,7 @@
 namespace lockstep {
 
 /// The disk cannot return stored bytes. The code is std::errc::io_error. Unlike a failed write, another copy helps.
-class unreadable_file : public system_error {
+class LOCKSTEP_VISIBLE unreadable_file : public system_error {
  public:
   using system_error::system_error;
 };

@@ -96,7 +96,7 @@ struct node_status {
 
 /// The log or a snapshot is damaged, or lacks records that this node has acknowledged. The group will repair the node:
 /// its next open() starts empty, and keeps the damaged files. See raft/heal.hpp. Code: corrupt.
-struct refill_begun : system_error {
+struct LOCKSTEP_VISIBLE refill_begun : system_error {
   /// Keeps the code and the text of the error that revealed the damage.
   explicit refill_begun(const system_error& damage) : system_error(damage) {}
 };

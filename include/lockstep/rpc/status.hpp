@@ -74,7 +74,7 @@ class rpc_status {
 };
 
 /// Thrown by a handler: its caller gets errc::remote_failure with this code and text.
-class rpc_error : public std::runtime_error {
+class LOCKSTEP_VISIBLE rpc_error : public std::runtime_error {
  public:
   /// The program defines the meaning of `code`. Other exceptions arrive with the code 0.
   rpc_error(std::uint32_t code, const std::string& text) : std::runtime_error(text), code_(code) {}

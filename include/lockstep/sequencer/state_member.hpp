@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/rpc/serve.hpp"
 #include "lockstep/sequencer/member.hpp"
 #include "lockstep/state/detail/checked_machine.hpp"
@@ -10,7 +11,7 @@
 namespace lockstep::sequencer {
 
 /// A sequencer member's options, with those for snapshots and for comparing the members' states.
-struct state_options : member_options {
+struct LOCKSTEP_VISIBLE state_options : member_options {
   using member_options::member_options;
 
   compaction_options snapshots;

@@ -34,7 +34,7 @@ struct fate {
 };
 
 /// Thrown by order_route::submit(): this message will never be accepted.
-class message_refused : public std::runtime_error {
+class LOCKSTEP_VISIBLE message_refused : public std::runtime_error {
  public:
   using std::runtime_error::runtime_error;
 };

@@ -1,6 +1,7 @@
 // The types that a service's state and its list of requests are written with. See raft/service.hpp.
 #pragma once
 
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/base/values.hpp"
 #include "lockstep/service/detail/rules.hpp"
 #include "lockstep/service/session_command.hpp"
@@ -35,13 +36,13 @@ struct context {
 
 /// Thrown by the state's apply() or read() to refuse a request, and then by the client's call with the same text.
 /// Nothing is rolled back, so throw it before changing the state.
-struct rejected : std::runtime_error {
+struct LOCKSTEP_VISIBLE rejected : std::runtime_error {
   using runtime_error::runtime_error;
 };
 
 /// A rejection with data. The state declares the type of that: `using rejection = Reason;`.
 template <class Reason>
-struct rejected_for : rejected {
+struct LOCKSTEP_VISIBLE rejected_for : rejected {
   /// The client's exception gets `cause` as its `reason`, and `text` as its what().
   explicit rejected_for(Reason cause, const std::string& text = "the request was rejected")
       : rejected(text), reason(std::move(cause)) {}

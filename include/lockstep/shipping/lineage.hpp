@@ -1,6 +1,7 @@
 // The leaders that have written a history, and what two nodes tell each other about them. Pure.
 #pragma once
 
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/base/ids.hpp"
 
 #include <algorithm>
@@ -105,7 +106,7 @@ inline held holds(const position& target, const position& base, const position& 
 enum class fault : std::uint32_t { not_leader = 1, unavailable, outcome_unknown, refused, invalid, other_history };
 
 /// Why a write, a follower or a promotion was refused.
-class error : public std::runtime_error {
+class LOCKSTEP_VISIBLE error : public std::runtime_error {
  public:
   /// `text` becomes what().
   error(fault kind, const std::string& text) : std::runtime_error(text), kind_(kind) {}

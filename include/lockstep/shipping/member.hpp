@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/async/close_once.hpp"
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/rpc/backoff.hpp"
 #include "lockstep/rpc/serve.hpp"
 #include "lockstep/service/leader_route.hpp"
@@ -12,7 +13,7 @@
 namespace lockstep::shipping {
 
 /// The group, this node's place in it, and how many followers must have a write before it is acknowledged.
-struct member_options {
+struct LOCKSTEP_VISIBLE member_options {
   /// Sets the defaults. The struct is no aggregate, because g++ 12 destroys those twice in expressions with co_await.
   member_options() {}
   /// Sets `cluster`, `id` and `members`, which are all that a member needs.

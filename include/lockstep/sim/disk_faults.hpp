@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/base/asio_flavor.hpp"
+#include "lockstep/base/detail/linkage.hpp"
 
 #include <array>
 #include <cerrno>
@@ -79,7 +80,7 @@ class crash_category final : public error_category {
 }  // namespace detail
 
 /// The error of every operation after a crash. No real file reports it.
-inline error_code crashed_error() {
+LOCKSTEP_VISIBLE inline error_code crashed_error() {
   static const detail::crash_category category;
   return {1, category};
 }

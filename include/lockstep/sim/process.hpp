@@ -2,6 +2,7 @@
 // world's queue.
 #pragma once
 
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/sim/world.hpp"
 
 #include LOCKSTEP_ASIO(asio/execution.hpp)
@@ -20,7 +21,7 @@ namespace lockstep::sim {
 class process : public asio::execution_context, public detail::event_owner {
  public:
   /// An Asio executor. `post` runs at the same virtual time. `dispatch` runs inline or posts, at random.
-  class executor_type {
+  class LOCKSTEP_VISIBLE executor_type {
    public:
     /// With `may_run_now`, execute() may call its function inline.
     executor_type(process& owner, bool may_run_now) noexcept : of_(&owner), may_run_now_(may_run_now) {}

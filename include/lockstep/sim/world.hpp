@@ -24,7 +24,7 @@ class node;
 class network;
 
 /// The failure of a scenario. Thrown by simulation::require() and by the world itself.
-class requirement_failed : public std::runtime_error {
+class LOCKSTEP_VISIBLE requirement_failed : public std::runtime_error {
  public:
   using std::runtime_error::runtime_error;
 };

@@ -12,7 +12,7 @@ namespace lockstep::replicated {
 enum class call_effect : std::uint8_t { not_applied, applied, unknown };
 
 /// A failed request to a group. Its text also says what effect() does.
-class call_error : public lockstep::detail::worded_error {
+class LOCKSTEP_VISIBLE call_error : public lockstep::detail::worded_error {
  public:
   /// Adds the words for `effect` to `text`, unless it has them already.
   call_error(error_code code, const std::string& text, call_effect effect)

@@ -27,14 +27,14 @@ struct check_options {
 /// The state machine cannot apply a committed record: it threw, or the record is of a later version of the program. The
 /// node has stopped before that record, and tries it again at each start. A system_error of the machine keeps its
 /// code instead.
-struct apply_failed : std::runtime_error {
+struct LOCKSTEP_VISIBLE apply_failed : std::runtime_error {
   /// Sets `index` to the record that could not be applied, and what() to `reason`.
   apply_failed(index_t record_index, const std::string& reason) : runtime_error(reason), index(record_index) {}
   index_t index;
 };
 
 /// This node's results or state differ from those of a majority. The text says where.
-struct state_diverged : std::runtime_error {
+struct LOCKSTEP_VISIBLE state_diverged : std::runtime_error {
   using runtime_error::runtime_error;
 };
 

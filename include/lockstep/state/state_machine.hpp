@@ -77,7 +77,7 @@ class snapshot_source {
 
 /// Thrown by snapshot() for a state that restore() would refuse. The member then keeps its older snapshot and its log,
 /// and continues to serve.
-struct unrestorable_state : std::runtime_error {
+struct LOCKSTEP_VISIBLE unrestorable_state : std::runtime_error {
   using std::runtime_error::runtime_error;
 };
 

@@ -5,6 +5,7 @@
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"
+#include "lockstep/base/detail/linkage.hpp"
 
 #include LOCKSTEP_ASIO(asio/execution/context.hpp)
 #include LOCKSTEP_ASIO(asio/query.hpp)
@@ -15,7 +16,7 @@
 namespace lockstep::detail {
 
 /// The wait lists of one execution context. Thread safety: members may be constructed and destroyed on any thread.
-class wait_registry final : public asio::execution_context::service {
+class LOCKSTEP_VISIBLE wait_registry final : public asio::execution_context::service {
  public:
   using key_type = wait_registry;
   inline static asio::execution_context::id id;

@@ -4,6 +4,7 @@
 // again for the next batch. malloc's own cache of 7 blocks for each size is too small for that, and so is Asio's.
 #pragma once
 
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/base/detail/os/process.hpp"
 
 #include <cstddef>
@@ -73,7 +74,7 @@ class block_cache {
   static constexpr std::size_t list_of(std::size_t bytes) noexcept { return (bytes - 1) / step_bytes; }
   static constexpr std::size_t rounded(std::size_t bytes) noexcept { return (list_of(bytes) + 1) * step_bytes; }
 
-  static lists& of_thread() noexcept {
+  LOCKSTEP_VISIBLE static lists& of_thread() noexcept {
     static thread_local lists own{};
     return own;
   }

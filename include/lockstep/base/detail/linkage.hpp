@@ -21,3 +21,8 @@
 #else
 #define LOCKSTEP_SEQUENCER_DECL inline
 #endif
+
+// Marks what must exist once in a process, where -fvisibility=hidden would give each shared library a copy: a variable,
+// or a type that is caught or compared at run time. For a static variable in a function it marks the function, which
+// must be inline.
+#define LOCKSTEP_VISIBLE __attribute__((visibility("default")))

@@ -67,7 +67,7 @@ class source_session {
   void report_failure(error_code why) {
     if (is_cancelled(why)) return;
     catchup::failed_message message;
-    message.code = why.category() == lockstep_category() ? static_cast<std::uint64_t>(why.value()) : 0;
+    message.code = lockstep::detail::is_lockstep_error(why) ? static_cast<std::uint64_t>(why.value()) : 0;
     message.at = reading_;
     const auto bytes = message.encode();
     (void)channel_.try_send(static_cast<std::uint8_t>(catchup::message::failed), 0, bytes_view(bytes));

@@ -6,11 +6,6 @@
 
 namespace lockstep::real::detail {
 
-LOCKSTEP_DECL descriptor_reserve& descriptor_reserve::of_process() {
-  static auto* const instance = new descriptor_reserve;  // never destroyed: files may be closed after main()
-  return *instance;
-}
-
 LOCKSTEP_DECL void descriptor_reserve::keep(std::size_t count) {
   const std::lock_guard lock(mutex_);
   wanted_ += count;

@@ -125,7 +125,7 @@ std::optional<handshake_error> find_objection(State& self, const channel_identit
 template <class State>
 awaitable<void> refuse(State& self, const channel_identity& ours, const handshake_error& why) {
   if (!why.reason_for_peer.empty()) {
-    const bool is_ours = why.code.category() == lockstep_category();
+    const bool is_ours = is_lockstep_error(why.code);
     send_hello(self, ours, hello::step_t::refusal, is_ours ? static_cast<errc>(why.code.value()) : errc::remote_failure,
                why.reason_for_peer);
   }

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "lockstep/async/gate.hpp"
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/catchup/source_options.hpp"
 #include "lockstep/frame/channel.hpp"
 #include "lockstep/sequencer/core.hpp"
@@ -10,7 +11,7 @@
 namespace lockstep::sequencer::detail {
 
 /// Stops a node whose group lacks a message that it has delivered.
-struct lost_delivery : system_error {
+struct LOCKSTEP_VISIBLE lost_delivery : system_error {
   lost_delivery(const std::string& finding, const std::string& log)
       : system_error(errc::diverged, finding + ". Other members have lost data, and " + log +
                                          " may be the last copy. Read it with lockstep-log. To give it up, start this "

@@ -9,6 +9,7 @@
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/sim/detail/disk_region.hpp"
 #include "lockstep/sim/disk_faults.hpp"
 #include "lockstep/sim/random.hpp"
@@ -78,7 +79,7 @@ class page_set {
 };
 
 /// Returns a number that is unique within this process.
-inline std::uint64_t unique_number() noexcept {
+LOCKSTEP_VISIBLE inline std::uint64_t unique_number() noexcept {
   constexpr std::uint64_t block = std::uint64_t{1} << 20;  // threads share only the numbers of blocks
   static std::atomic<std::uint64_t> blocks{0};
   thread_local std::uint64_t last = 0;

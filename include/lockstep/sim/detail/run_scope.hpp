@@ -1,6 +1,8 @@
 // run_scope: marks a thread as being inside a simulated run. See sim/guard.hpp.
 #pragma once
 
+#include "lockstep/base/detail/linkage.hpp"
+
 namespace lockstep::sim {
 
 class world;
@@ -8,7 +10,7 @@ class world;
 namespace detail {
 
 /// The world that runs on this thread now; null outside of a simulated run.
-inline constinit thread_local const world* running_world = nullptr;
+LOCKSTEP_VISIBLE inline constinit thread_local const world* running_world = nullptr;
 
 class run_scope {
  public:

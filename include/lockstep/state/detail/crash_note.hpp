@@ -2,6 +2,7 @@
 // start, and an operator needs the index for member_options::rejected_records.
 #pragma once
 
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/base/detail/replicated.hpp"
 #include "lockstep/base/ids.hpp"
 
@@ -46,7 +47,7 @@ class crash_note {
     (void)::raise(number);
   }
 
-  static inline thread_local volatile index_t applying = 0;
+  LOCKSTEP_VISIBLE static inline thread_local volatile index_t applying = 0;
 };
 
 }  // namespace lockstep::replicated::detail
