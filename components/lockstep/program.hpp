@@ -1,6 +1,7 @@
 // The main() of a deployable service.
 #pragma once
 
+#include <lockstep/base/detail/needs_exceptions.hpp>
 #include <lockstep/base/program_arguments.hpp>
 #include <lockstep/env/real.hpp>
 #include <lockstep/service/basic_service.hpp>

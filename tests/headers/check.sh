@@ -11,7 +11,7 @@
 #   check.sh flavor              only base/asio_flavor.hpp knows which Asio it is
 #   check.sh boost               the headers compile against Boost.Asio, with the blocks instantiated
 #   check.sh mixed_flavors       units of the two modes do not link, with any linker that is installed
-#   check.sh refusals COMPILER   what lacks C++20 or coroutines is told so, and nothing else
+#   check.sh refusals COMPILER   what lacks C++20, coroutines, RTTI or exceptions is told so, and nothing else
 #
 # Exits 77 where the compiler is not installed.
 set -euo pipefail
@@ -187,7 +187,16 @@ check_refusals() {
     [ "$header" != lockstep/version.hpp ] || continue # macros, for any standard
     expect_refusal "$header" "lockstep needs C++20: compile with -std=c++20" "$1" $stage -std=c++17 -DASIO_STANDALONE
     count=$((count + 1))
+    [ "$header" != lockstep/mutant.hpp ] || continue # it has no Asio
+    expect_refusal "$header" "lockstep needs RTTI" "$1" $stage -std=c++20 -fno-rtti
+    expect_refusal "$header" "lockstep needs exceptions" "$1" $stage -std=c++20 -fno-exceptions
   done
+  expect_refusal lockstep/log.hpp "lockstep needs RTTI" "${compile[@]}" $stage -std=c++20 -fno-rtti -DASIO_NO_TYPEID
+  pure_headers | sed 's/.*/#include "&"/' | "${compile[@]}" -std=c++20 -fno-rtti -fsyntax-only -x c++ - ||
+    fail "a pure header needs RTTI"
+  printf '#include "lockstep/base/%s.hpp"\n' bytes endian errors ids |
+    "${compile[@]}" -std=c++20 -fno-exceptions -fsyntax-only -x c++ - ||
+    fail "a header that never throws needs exceptions"
   # Newer versions of Asio find out by themselves.
   if is_clang "$1" && ! printf '#include <asio/version.hpp>\n#if ASIO_VERSION < 102300\n#error old\n#endif\n' |
     "$1" -fsyntax-only -x c++ - 2>/dev/null; then

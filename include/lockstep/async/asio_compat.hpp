@@ -13,6 +13,7 @@
 #pragma once
 
 #include "lockstep/base/asio_flavor.hpp"
+#include "lockstep/base/detail/needs_exceptions.hpp"
 
 // Must precede Asio, which chooses its allocator by a standard library macro. All units of a program must agree.
 #include <version>
@@ -23,6 +24,11 @@
 #include LOCKSTEP_ASIO(asio/version.hpp)
 #define LOCKSTEP_DETAIL_ASIO_VERSION LOCKSTEP_DETAIL_ASIO(VERSION)
 static_assert(LOCKSTEP_DETAIL_ASIO_VERSION >= 102201, "lockstep needs standalone Asio 1.22.1 or newer");
+
+// Standalone Asio uses typeid unless it is told not to.
+#if !defined(ASIO_NO_TYPEID) && defined(ASIO_VERSION)
+#include "lockstep/base/detail/needs_rtti.hpp"
+#endif
 
 #include LOCKSTEP_ASIO(asio/any_io_executor.hpp)
 #if !LOCKSTEP_DETAIL_ASIO(HAS_CO_AWAIT)

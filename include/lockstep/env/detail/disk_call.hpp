@@ -3,6 +3,7 @@
 
 #include "lockstep/async/asio_compat.hpp"
 #include "lockstep/async/detail/held_handler.hpp"
+#include "lockstep/base/detail/needs_rtti.hpp"
 #include "lockstep/env/disk_threads.hpp"
 
 #include LOCKSTEP_ASIO(asio/io_context.hpp)
