@@ -9,6 +9,19 @@ set_tests_properties(package.install PROPERTIES FIXTURES_SETUP lockstep_moved_pr
 set_tests_properties(package.find_package package.pkg_config package.prkdb package.template
                      PROPERTIES FIXTURES_REQUIRED lockstep_moved_prefix)
 
+foreach(build IN ITEMS gcc libcxx boost blocks components)
+  add_test(NAME package.shared.${build}
+           COMMAND "${BASH_PROGRAM}" "${CMAKE_CURRENT_SOURCE_DIR}/shared_libraries.sh" ${build} "${work}")
+  set_tests_properties(package.shared.${build} PROPERTIES FIXTURES_REQUIRED lockstep_moved_prefix)
+  list(APPEND package_tests package.shared.${build})
+endforeach()
+foreach(asio IN ITEMS standalone boost)
+  add_test(NAME package.qt.${asio} COMMAND "${BASH_PROGRAM}" "${CMAKE_CURRENT_SOURCE_DIR}/qt.sh" ${asio})
+  list(APPEND package_tests package.qt.${asio})
+endforeach()
+add_test(NAME package.sources COMMAND "${LOCKSTEP_SYSTEM_PYTHON}" -B "${CMAKE_CURRENT_SOURCE_DIR}/sources.py")
+list(APPEND package_tests package.sources)
+
 add_test(NAME package.versions COMMAND "${BASH_PROGRAM}" "${CMAKE_CURRENT_SOURCE_DIR}/versions.sh")
 add_test(NAME package.conan COMMAND "${BASH_PROGRAM}" "${PROJECT_SOURCE_DIR}/conan/check.sh")
 add_test(NAME package.vcpkg COMMAND "${BASH_PROGRAM}" "${PROJECT_SOURCE_DIR}/vcpkg/check.sh")
