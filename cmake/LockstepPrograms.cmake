@@ -7,11 +7,14 @@ set(LOCKSTEP_EXAMPLES "" CACHE STRING "Configure only these folders of examples/
 # Not cached: once the packages are there, the next configuration finds them.
 function(lockstep_choose part)
   cmake_parse_arguments(PARSE_ARGV 1 needed "" "" "PACKAGES;HEADERS")
+  if(APPLE AND LOCKSTEP_BUILD_${part})
+    message(FATAL_ERROR "LOCKSTEP_BUILD_${part} needs Linux. The library and `./dev new` do not: see docs/platforms.md")
+  endif()
   if(DEFINED LOCKSTEP_BUILD_${part})
     return()
   endif()
   set(LOCKSTEP_BUILD_${part} OFF PARENT_SCOPE)
-  if(NOT PROJECT_IS_TOP_LEVEL)
+  if(APPLE OR NOT PROJECT_IS_TOP_LEVEL)
     return()
   endif()
 

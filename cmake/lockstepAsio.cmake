@@ -17,9 +17,10 @@ endfunction()
 function(lockstep_link_asio target)
   if(NOT LOCKSTEP_USE_BOOST_ASIO)
     lockstep_add_unexported(${target} LINK_LIBRARIES asio::asio)
-    # Asio up to 1.22 does not see that clang on libstdc++ has coroutines.
-    lockstep_add_unexported(${target} COMPILE_DEFINITIONS ASIO_STANDALONE "$<$<CXX_COMPILER_ID:Clang>:ASIO_HAS_CO_AWAIT=1>"
-                            "$<$<CXX_COMPILER_ID:Clang>:ASIO_HAS_STD_COROUTINE=1>")
+    # Asio up to 1.22 does not see that clang has coroutines.
+    set(is_clang "$<OR:$<CXX_COMPILER_ID:Clang>,$<CXX_COMPILER_ID:AppleClang>>")
+    lockstep_add_unexported(${target} COMPILE_DEFINITIONS ASIO_STANDALONE "$<${is_clang}:ASIO_HAS_CO_AWAIT=1>"
+                            "$<${is_clang}:ASIO_HAS_STD_COROUTINE=1>")
     return()
   endif()
   lockstep_add_unexported(${target} COMPILE_DEFINITIONS LOCKSTEP_USE_BOOST_ASIO)

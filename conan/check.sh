@@ -48,7 +48,9 @@ check_checkout_recipe() {
   run_documented conan/README.md conan create conan --build=missing -s compiler.cppstd=20
   expect_refusal 'Current cppstd (17) is lower than the required C++ standard (20)' \
     conan create conan -s compiler.cppstd=17
-  expect_refusal 'supports Linux only' conan create conan -s compiler.cppstd=20 -s os=FreeBSD --build=missing
+  expect_refusal 'supports only Linux and macOS' conan create conan -s compiler.cppstd=20 -s os=FreeBSD --build=missing
+  install_package "$scratch/macos" --build=missing -s os=Macos -s arch=armv8 -s compiler=apple-clang \
+    -s compiler.version=16 -s compiler.libcxx=libc++
 
   step "an edit reaches the next package"
   local build=$scratch/plain

@@ -51,9 +51,8 @@ class LockstepConan(ConanFile):
 
     def validate(self) -> None:
         check_min_cppstd(self, 20)
-        # Files go through Linux calls (fdatasync, flock, getrandom).
-        if self.settings.os != "Linux":
-            raise ConanInvalidConfiguration(f"{self.ref} supports Linux only")
+        if self.settings.os not in ("Linux", "Macos"):
+            raise ConanInvalidConfiguration(f"{self.ref} supports only Linux and macOS")
 
     def source(self) -> None:
         get(self, **self.conan_data["sources"][self.version], strip_root=True)

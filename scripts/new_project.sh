@@ -1,7 +1,10 @@
 #!/bin/sh
 # Copies template/ to DIR, names the project after DIR, and pins it to this clone's commit.
+# It also runs on macOS, so it uses only the options of POSIX.
 # Usage: new_project.sh DIR
 set -eu
+unset CDPATH
+export LC_ALL=C # in other locales, the tr and sed of macOS refuse some bytes
 source=$(cd "$(dirname "$0")/.." && pwd)
 
 refuse() {
@@ -11,7 +14,8 @@ refuse() {
 
 case $#:${1:-} in 1:[!-]*) ;; *) refuse "usage: ./dev new DIR" ;; esac
 [ ! -e "$1" ] || { [ -d "$1" ] && [ -z "$(ls -A "$1")" ]; } || refuse "$1 exists, and is no empty directory"
-name=$(printf %s "$(basename "$(realpath -m "$1")")" | tr -c 'A-Za-z0-9_-' _ | cut -c 1-64)
+mkdir -p "$1"
+name=$(printf %s "$(basename "$(cd -P "$1" && pwd -P)")" | tr -c 'A-Za-z0-9_-' _ | cut -c 1-64)
 
 # An archive has no commit: its project needs an installed lockstep.
 url=
@@ -22,7 +26,6 @@ if [ -e "$source/.git" ]; then
   commit=$(git -C "$source" rev-parse HEAD)
 fi
 
-mkdir -p "$1"
 for file in "$source"/template/.gitignore "$source"/template/*; do
   [ -f "$file" ] || continue
   sed -e "s|my_service|$name|g" -e "/^set(LOCKSTEP_URL/s|\"\"|\"$url\"|" -e "/^set(LOCKSTEP_COMMIT/s|main|$commit|" \

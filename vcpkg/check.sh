@@ -64,6 +64,8 @@ install_strictly() { # TARGETS ARGUMENT...
 check_checkout_port() {
   step "the checkout's port"
   check_format vcpkg/ports/lockstep/vcpkg.json
+  vcpkg install lockstep:arm64-osx --dry-run --overlay-ports=vcpkg/ports
+  expect_refusal "only supported on" vcpkg install lockstep:x64-freebsd --dry-run --overlay-ports=vcpkg/ports
   install_strictly lockstep::lockstep lockstep --overlay-ports=vcpkg/ports
   grep -q "does not notice edits" "$scratch/install.log" || fail "no warning without --editable"
   [ ! -e "$installed/share/openssl" ] || fail "OpenSSL was installed without the feature tls"
