@@ -49,8 +49,15 @@ TEST(descriptors, a_program_may_have_as_many_as_the_administrator_allows) {
   const low_limit limit(64);
   rlimit allowed{};
   ASSERT_EQ(::getrlimit(RLIMIT_NOFILE, &allowed), 0);
-  EXPECT_EQ(raise_descriptor_limit(), std::min<rlim_t>(allowed.rlim_max, INT_MAX));
+  EXPECT_EQ(raise_descriptor_limit(), std::min<rlim_t>(allowed.rlim_max, detail::os::is_portable ? 10240 : INT_MAX));
   EXPECT_EQ(raise_descriptor_limit(), descriptor_limit());
+}
+
+TEST(descriptors, raising_the_limit_never_lowers_it) {
+  rlimit allowed{};
+  ASSERT_EQ(::getrlimit(RLIMIT_NOFILE, &allowed), 0);
+  const low_limit limit(allowed.rlim_max);
+  EXPECT_EQ(raise_descriptor_limit(), allowed.rlim_max);
 }
 
 }  // namespace

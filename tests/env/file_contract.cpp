@@ -164,7 +164,9 @@ TYPED_TEST(file_contract, a_file_opened_for_reading_is_not_changed) {
   f.truncate(0, ec);
   EXPECT_EQ(ec, std::errc::invalid_argument);
   f.allocate(0, 4096, ec);
-  EXPECT_EQ(ec, std::errc::bad_file_descriptor);
+  EXPECT_TRUE(ec == std::errc::bad_file_descriptor ||
+              (lockstep::detail::os::is_portable && ec == std::errc::not_supported))
+      << ec;
   EXPECT_EQ(this->all(f), "content");
 }
 

@@ -2,13 +2,13 @@
 
 #include "lockstep/env/real.hpp"
 
+#include "replaced_calls.hpp"
 #include "support/run.hpp"
 #include "support/temporary_directory.hpp"
 
 #include <gtest/gtest.h>
 #include LOCKSTEP_ASIO(asio/io_context.hpp)
 
-#include <dlfcn.h>
 #include <sys/mount.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -26,25 +26,9 @@
 
 // Tests beyond env/file_contract.cpp that need the real environment: threads, processes and disk errors.
 
-namespace {
-
-// Called in place of each fdatasync; set before the sync is asked for. @return an errno value, or 0 to go on.
-std::function<int(int fd)>& instead_of_fdatasync() {
-  static std::function<int(int)> instance;
-  return instance;
-}
-
-}  // namespace
-
-// Overrides the C library's functions.
+// Overrides the C library's function.
 extern "C" int fdatasync(int fd) {
-  if (instead_of_fdatasync()) {
-    if (const int error = instead_of_fdatasync()(fd)) {
-      errno = error;
-      return -1;
-    }
-  }
-  return reinterpret_cast<int (*)(int)>(::dlsym(RTLD_NEXT, "fdatasync"))(fd);
+  return lockstep::test::fail_or_call(lockstep::test::instead_of_fdatasync, "fdatasync", fd);
 }
 
 namespace lockstep::real {
@@ -79,7 +63,7 @@ struct posix_file_test : testing::Test {
 
   ~posix_file_test() override {
     world.reset();
-    instead_of_fdatasync() = nullptr;
+    test::instead_of_fdatasync = nullptr;
   }
 
   file open(const std::string& path, open_mode mode = open_mode::create) {
@@ -134,7 +118,7 @@ using on_disk_thread = posix_file_test;
 
 TEST_F(on_disk_thread, the_sync_runs_elsewhere_and_the_coroutine_resumes_here) {
   std::optional<std::thread::id> synced_on;
-  instead_of_fdatasync() = [&](int) { return synced_on = std::this_thread::get_id(), 0; };
+  test::instead_of_fdatasync = [&] { return synced_on = std::this_thread::get_id(), 0; };
   file f = open_new();
   std::optional<std::thread::id> resumed_on;
   const auto sync = [](file& synced, std::optional<std::thread::id>& on) -> awaitable<error_code> {
@@ -150,7 +134,7 @@ TEST_F(on_disk_thread, the_sync_runs_elsewhere_and_the_coroutine_resumes_here) {
 
 TEST_F(on_disk_thread, the_node_goes_on_meanwhile) {
   gate disk;
-  instead_of_fdatasync() = [&](int) { return disk.pass(), 0; };
+  test::instead_of_fdatasync = [&] { return disk.pass(), 0; };
   file f = open_new();
   auto syncing = start(io, f.datasync(sync_on::disk_thread));
   test::poll(io);
@@ -167,7 +151,7 @@ TEST_F(on_disk_thread, the_node_goes_on_meanwhile) {
 
 TEST_F(on_disk_thread, the_io_context_does_not_run_out_of_work_before_the_sync_ends) {
   gate disk;
-  instead_of_fdatasync() = [&](int) { return disk.pass(), 0; };
+  test::instead_of_fdatasync = [&] { return disk.pass(), 0; };
   file f = open_new();
   auto syncing = start(io, f.datasync(sync_on::disk_thread));
   std::thread opener([&] {
@@ -181,7 +165,7 @@ TEST_F(on_disk_thread, the_io_context_does_not_run_out_of_work_before_the_sync_e
 
 TEST_F(on_disk_thread, a_sync_is_not_cancelled) {
   gate disk;
-  instead_of_fdatasync() = [&](int) { return disk.pass(), 0; };
+  test::instead_of_fdatasync = [&] { return disk.pass(), 0; };
   file f = open_new();
   auto syncing = start(io, f.datasync(sync_on::disk_thread));
   test::poll(io);
@@ -195,7 +179,7 @@ TEST_F(on_disk_thread, a_sync_is_not_cancelled) {
 }
 
 TEST_F(on_disk_thread, a_failed_sync_is_reported) {
-  instead_of_fdatasync() = [](int) { return EIO; };
+  test::instead_of_fdatasync = [] { return EIO; };
   file f = open_new();
   EXPECT_EQ(run(io, f.datasync(sync_on::disk_thread)), std::errc::io_error);
   EXPECT_EQ(run(io, f.datasync(sync_on::caller)), std::errc::io_error);
@@ -203,7 +187,7 @@ TEST_F(on_disk_thread, a_failed_sync_is_reported) {
 
 TEST_F(on_disk_thread, pwrite_datasync_writes_before_it_syncs) {
   std::string synced;
-  instead_of_fdatasync() = [&](int) { return synced = content_of(directory.file("f")), 0; };
+  test::instead_of_fdatasync = [&] { return synced = content_of(directory.file("f")), 0; };
   for (const auto where : {sync_on::disk_thread, sync_on::caller}) {
     file f = open_new();
     synced.clear();
@@ -216,10 +200,10 @@ TEST_F(on_disk_thread, pwrite_datasync_writes_before_it_syncs) {
 TEST_F(on_disk_thread, pwrite_datasync_reports_either_failure) {
   file f = open_new();
   const std::array<bytes_view, 1> gather = {as_bytes("content")};
-  instead_of_fdatasync() = [](int) { return EIO; };
+  test::instead_of_fdatasync = [] { return EIO; };
   EXPECT_EQ(run(io, f.pwrite_datasync(0, gather, sync_on::disk_thread)), std::errc::io_error);
   bool synced = false;
-  instead_of_fdatasync() = [&](int) { return synced = true, 0; };
+  test::instead_of_fdatasync = [&] { return synced = true, 0; };
   file read_only = open(directory.file("f"), open_mode::read);
   EXPECT_EQ(run(io, read_only.pwrite_datasync(0, gather, sync_on::disk_thread)), std::errc::bad_file_descriptor);
   EXPECT_FALSE(synced);
@@ -242,7 +226,7 @@ TEST_F(on_disk_thread, syncs_of_several_files_end_in_their_order_on_one_thread) 
 TEST_F(on_disk_thread, destroying_the_env_waits_for_what_runs_there) {
   gate disk;
   std::atomic<bool> synced = false;
-  instead_of_fdatasync() = [&](int) { return disk.pass(), synced = true, 0; };
+  test::instead_of_fdatasync = [&] { return disk.pass(), synced = true, 0; };
   file f = open_new();
   auto syncing = start(io, f.datasync(sync_on::disk_thread));
   test::poll(io);
@@ -275,7 +259,7 @@ TEST(on_disk_thread_end, a_coroutine_whose_sync_came_back_too_late_ends_with_the
   const test::temporary_directory directory;
   bool destroyed = false;
   gate disk;
-  instead_of_fdatasync() = [&](int) { return disk.pass(), 0; };
+  test::instead_of_fdatasync = [&] { return disk.pass(), 0; };
   {
     asio::io_context io;
     {
@@ -289,14 +273,14 @@ TEST(on_disk_thread_end, a_coroutine_whose_sync_came_back_too_late_ends_with_the
     EXPECT_FALSE(destroyed);
   }
   EXPECT_TRUE(destroyed);
-  instead_of_fdatasync() = nullptr;
+  test::instead_of_fdatasync = nullptr;
 }
 
 using on_callers_thread = posix_file_test;
 
 TEST_F(on_callers_thread, the_sync_runs_at_once_and_here) {
   std::optional<std::thread::id> synced_on;
-  instead_of_fdatasync() = [&](int) { return synced_on = std::this_thread::get_id(), 0; };
+  test::instead_of_fdatasync = [&] { return synced_on = std::this_thread::get_id(), 0; };
   file f = open_new();
   auto syncing = start(io, f.datasync(sync_on::caller));
   io.poll_one();
@@ -343,6 +327,7 @@ TEST_F(disk_errors, a_full_file_system_fails_writes_and_allocations_and_stays_re
   error_code ec;
   f.truncate(7, ec);
   EXPECT_FALSE(ec);
+  if (detail::os::is_portable) return;  // only Linux reserves space
   f.allocate(0, 100 * 1024, ec);
   EXPECT_EQ(ec, std::errc::no_space_on_device);
   f.allocate(0, 32 * 1024, ec);
@@ -356,6 +341,7 @@ TEST_F(disk_errors, a_full_file_system_fails_writes_and_allocations_and_stays_re
 
 // btrfs copies on write, unless that was disabled while the file was empty.
 TEST_F(disk_errors, reserved_space_is_there_on_a_full_btrfs_too) {
+  if (detail::os::is_portable) GTEST_SKIP() << "only Linux reserves space";
   const auto sh = [this](const std::string& command) {
     return std::system(("cd " + directory.path() + " && { " + command + "; } >/dev/null 2>&1").c_str()) == 0;
   };

@@ -2,13 +2,15 @@
 // locks that a forked child shares.
 #include "lockstep/env/real.hpp"
 
+#include "lockstep/base/detail/os/files.hpp"
+
+#include "replaced_calls.hpp"
 #include "support/run.hpp"
 #include "support/temporary_directory.hpp"
 
 #include <gtest/gtest.h>
 #include LOCKSTEP_ASIO(asio/io_context.hpp)
 
-#include <dlfcn.h>
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -18,30 +20,16 @@
 #include <functional>
 #include <string>
 
-namespace {
-
-// Called in place of each fsync and fallocate. @return an errno value, or 0 to go on.
-std::function<int()>& instead_of_fsync() {
-  static std::function<int()> instance;
-  return instance;
-}
-std::function<int()>& instead_of_fallocate() {
-  static std::function<int()> instance;
-  return instance;
-}
-
-}  // namespace
-
 // Overrides the C library's functions.
-extern "C" int fsync(int fd) {
-  errno = instead_of_fsync() ? instead_of_fsync()() : 0;
-  return errno != 0 ? -1 : reinterpret_cast<int (*)(int)>(::dlsym(RTLD_NEXT, "fsync"))(fd);
-}
+extern "C" int fsync(int fd) { return lockstep::test::fail_or_call(lockstep::test::instead_of_fsync, "fsync", fd); }
 extern "C" int fallocate(int fd, int mode, off_t offset, off_t length) {
-  errno = instead_of_fallocate() ? instead_of_fallocate()() : 0;
-  if (errno != 0) return -1;
-  return reinterpret_cast<int (*)(int, int, off_t, off_t)>(::dlsym(RTLD_NEXT, "fallocate"))(fd, mode, offset, length);
+  return lockstep::test::fail_or_call(lockstep::test::instead_of_fallocate, "fallocate", fd, mode, offset, length);
 }
+#ifdef LOCKSTEP_PORTABLE  // not in the other builds: ThreadSanitizer must see this call
+extern "C" int accept(int fd, sockaddr* peer, socklen_t* size) {
+  return lockstep::test::fail_or_call(lockstep::test::instead_of_accept, "accept", fd, peer, size);
+}
+#endif
 
 namespace lockstep::real {
 namespace {
@@ -51,7 +39,10 @@ struct odd_system : testing::Test {
   asio::io_context io;
   env world{io.get_executor()};
 
-  void TearDown() override { instead_of_fsync() = instead_of_fallocate() = nullptr; }
+  void TearDown() override {
+    test::instead_of_fsync = test::instead_of_fdatasync = test::instead_of_fallocate = test::instead_of_accept =
+        nullptr;
+  }
 
   error_code sync(const std::string& path) { return test::run(io, world.sync_directory(path, sync_on::caller)); }
   error_code allocate() {
@@ -63,10 +54,49 @@ struct odd_system : testing::Test {
 };
 
 TEST_F(odd_system, a_directory_that_cannot_be_synced_needs_no_sync) {
-  instead_of_fsync() = [] { return EINVAL; };
+  test::instead_of_fdatasync = [] { return EINVAL; };
+  test::instead_of_fsync = [] { return EINVAL; };
   EXPECT_FALSE(sync(directory.path()));
-  instead_of_fsync() = [] { return EIO; };
+  test::instead_of_fsync = [] { return EIO; };
   EXPECT_EQ(sync(directory.path()), std::errc::io_error);
+}
+
+// On Linux, fdatasync() stands for F_FULLFSYNC.
+TEST_F(odd_system, a_full_sync_that_the_file_system_does_not_know_becomes_a_plain_one) {
+  const auto opened = detail::descriptor::open(directory.path().c_str(), O_RDONLY);
+  for (const int refusal : {ENOTSUP, ENOTTY, EINVAL}) {
+    test::instead_of_fdatasync = [refusal] { return refusal; };
+    test::instead_of_fsync = nullptr;
+    EXPECT_EQ(detail::os::full_sync(opened.get()), 0) << refusal;
+    test::instead_of_fsync = [] { return EIO; };
+    EXPECT_TRUE(detail::os::full_sync(opened.get()) == -1 && errno == EIO) << refusal;
+  }
+}
+
+TEST_F(odd_system, a_full_sync_that_fails_is_not_hidden_by_a_plain_one) {
+  const auto opened = detail::descriptor::open(directory.path().c_str(), O_RDONLY);
+  for (const int error : {EIO, ENOSPC, EDQUOT, ENXIO, EINTR}) {
+    test::instead_of_fdatasync = [error] { return error; };
+    EXPECT_TRUE(detail::os::full_sync(opened.get()) == -1 && errno == error) << error;
+    EXPECT_EQ(sync(directory.path()).value(), detail::os::is_portable ? error : 0);
+  }
+}
+
+TEST_F(odd_system, a_peer_that_has_left_before_the_accept_is_passed_over) {
+  if (!detail::os::is_portable) GTEST_SKIP() << "Linux accepts its connection";
+  error_code ec;
+  acceptor listening = world.listen(address::unix_socket(directory.file("socket")), ec);
+  const stream client = test::run(io, world.connect(listening.local_address(), std::chrono::seconds(20)));
+  int calls = 0;
+  test::instead_of_accept = [&calls] { return ++calls <= 2 ? EINVAL : 0; };
+  (void)test::run(io, listening.accept());
+  EXPECT_EQ(calls, 3);
+}
+
+TEST_F(odd_system, an_acceptor_that_could_not_listen_fails_to_accept) {
+  error_code ec;
+  acceptor failed = world.listen(address::unix_socket(directory.file("missing/socket")), ec);
+  EXPECT_EQ(test::error_of([&] { (void)test::run(io, failed.accept()); }), asio::error::bad_descriptor);
 }
 
 TEST_F(odd_system, a_directory_that_may_be_entered_and_not_read_is_synced_all_the_same) {
@@ -91,17 +121,19 @@ TEST_F(odd_system, a_directory_that_may_be_entered_and_not_read_is_synced_all_th
 }
 
 TEST_F(odd_system, an_interrupted_reservation_is_repeated) {
+  if (detail::os::is_portable) GTEST_SKIP() << "only Linux reserves space";
   int interrupted = 3;
-  instead_of_fallocate() = [&interrupted] { return interrupted-- > 0 ? EINTR : 0; };
+  test::instead_of_fallocate = [&interrupted] { return interrupted-- > 0 ? EINTR : 0; };
   EXPECT_FALSE(allocate());
 }
 
 TEST_F(odd_system, a_reservation_that_never_ends_or_is_unknown_counts_as_not_supported) {
+  if (detail::os::is_portable) GTEST_SKIP() << "only Linux reserves space";
   for (const int error : {EINTR, ENOSYS, EOPNOTSUPP}) {
-    instead_of_fallocate() = [error] { return error; };
+    test::instead_of_fallocate = [error] { return error; };
     EXPECT_EQ(allocate(), std::errc::not_supported) << error;
   }
-  instead_of_fallocate() = [] { return ENOSPC; };
+  test::instead_of_fallocate = [] { return ENOSPC; };
   EXPECT_EQ(allocate(), std::errc::no_space_on_device);
 }
 

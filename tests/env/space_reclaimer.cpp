@@ -1,5 +1,7 @@
 #include "lockstep/env/space_reclaimer.hpp"
 
+#include "lockstep/base/detail/os/system.hpp"
+
 #include "support/temporary_directory.hpp"
 
 #include <gtest/gtest.h>
@@ -59,7 +61,7 @@ TEST_F(space_reclaimer_test, a_removed_file_is_shrunk_once_its_directory_is_sync
   remove(path);
   report_sync();
   ASSERT_TRUE(drains_to(0));
-  EXPECT_EQ(size_of(observed), 0U);
+  EXPECT_EQ(size_of(observed), os::is_portable ? bytes : 0U);
 }
 
 TEST_F(space_reclaimer_test, a_file_stays_whole_if_its_removal_is_not_durable) {

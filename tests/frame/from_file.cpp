@@ -34,6 +34,7 @@ struct frame_from_file : testing::Test {
 };
 
 TEST_F(frame_from_file, the_bytes_come_from_the_file_and_not_from_memory) {
+  if (lockstep::detail::os::is_portable) GTEST_SKIP() << "only Linux sends from files";
   EXPECT_TRUE(transfer(std::string(payload.size(), '?'), path.c_str()).starts_with(payload.substr(0, 20'000)));
 }
 
@@ -48,6 +49,7 @@ TEST_F(frame_from_file, memory_replaces_a_file_that_is_missing_or_too_short) {
 }
 
 TEST_F(frame_from_file, a_peer_that_is_gone_is_an_error_and_no_signal) {
+  if (lockstep::detail::os::is_portable) GTEST_SKIP() << "only Linux sends from files";
   asio::io_context io;
   auto [here, there] = test::connected_streams(io);
   there.close();

@@ -8,7 +8,7 @@
 #   check.sh asio_version        only async/asio_compat.hpp knows Asio's versions
 #   check.sh asio_moved          async/asio_compat.hpp takes each name from where newer versions of Asio have it
 #   check.sh asio_refusals       asio.sh refuses a folder without Asio, and an Asio that is too old or incomplete
-#   check.sh flavor              only base/asio_flavor.hpp knows which Asio it is
+#   check.sh flavor              only base/asio_flavor.hpp knows which Asio it is, and only base/detail/os/ which system
 #   check.sh boost               the headers compile against Boost.Asio, with the blocks instantiated
 #   check.sh mixed_flavors       units of the two modes do not link, with any linker that is installed
 #   check.sh refusals COMPILER   what lacks C++20, coroutines, RTTI or exceptions is told so, and nothing else
@@ -95,6 +95,20 @@ check_flavor() {
     fail "use the names of lockstep/base/asio_flavor.hpp"
   fi
   echo "$(count_headers) headers leave the choice of Asio to base/asio_flavor.hpp"
+  check_systems
+}
+
+# A condition may name only the macros of lockstep, its dependencies, the compiler and the processor.
+check_systems() {
+  local search=(grep -rnP --include='*.?pp' --exclude-dir=os "$include" "$include/../components" "$include/../template")
+  local known='defined|__has_include|LOCKSTEP_|(BOOST_)?ASIO_|HAS_|XXH_|RESTINIO_|NDEBUG|__cplusplus|__cpp_|__clang|__GNUC'
+  known+='|_+GLIBCXX|__GXX_|_LIBCPP|__x86_64__'
+  if "${search[@]}" -e "^#\s*(el)?if\w*\b[^\"/<]*\b(?!$known)[A-Za-z_]" ||
+    "${search[@]}" -e '__linux__|__APPLE__|LOCKSTEP_DETAIL_LINUX|LOCKSTEP_PORTABLE|<linux/|<sys/(vfs|sendfile|epoll)' ||
+    "${search[@]}" -e '::(fsync|fdatasync|fallocate|f?statv?fs)\('; then
+    fail "what differs between systems belongs in lockstep/base/detail/os/"
+  fi
+  echo "only base/detail/os/ knows the system"
 }
 
 use_boost() { # COMPILER

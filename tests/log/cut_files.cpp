@@ -15,7 +15,7 @@ namespace {
 // QEMU accepts every advice, and follows none.
 bool can_probe_pages() {
   constexpr int populate_read = 22;
-  return ::madvise(nullptr, 1, populate_read) != 0 && errno == ENOMEM;
+  return !lockstep::detail::os::is_portable && ::madvise(nullptr, 1, populate_read) != 0 && errno == ENOMEM;
 }
 
 TEST(append_log_cut_segment, is_read_up_to_the_cut_and_then_reported_as_corrupt) {

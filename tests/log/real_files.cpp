@@ -64,6 +64,7 @@ struct real_process {
 };
 
 TEST(append_log_zeros, are_written_ahead_only_while_writes_are_small) {
+  if (lockstep::detail::os::is_portable) GTEST_SKIP() << "all reserved space is written as zeros";
   const temporary_directory directory;
   real_process process;
   process.opened(directory / "log", log_options());
