@@ -1,4 +1,4 @@
-# The library on Boost.Asio and on ARM: `./dev boost` and `./dev arm` run these.
+# The library on Boost.Asio and on ARM: `./dev boost` and `./dev arm` run these. `./dev macos` builds macos/.
 if(NOT LOCKSTEP_USE_BOOST_ASIO)
   return()
 endif()
