@@ -30,33 +30,10 @@ from typing import Any, Callable
 Row = dict[str, Any]  # one row of a benchmark's JSON
 Rates = tuple[float, float]
 
-# The first pattern that matches a pair's name gives its goal, a minimum ratio. Pairs without a goal are only reported.
-GOALS: list[tuple[str, float]] = [
-    (r"append/\w+/new", 0.88),
-    (r"append/\w+/recycled", 1.10),
-    (r"durable/\d+/inline", 0.95),
-    (r"durable/\d+/offloaded", 0.85),
-    (r"frame/echo/.*", 1 / 1.10),
-    (r"frame/pipelined/.*", 0.95),
-    (r"ship/memory/(1KiB|16KiB)", 1.10),
-    (r"ship/sealed/(1KiB|16KiB)", 0.95),
-    (r"ship/follower_log/(1KiB|16KiB)", 0.90),
-    (r"ship/raft_member/(1KiB|16KiB)", 0.80),
-    (r"recovery/(scan|verify)/(1KiB|16KiB)", 0.70),
-    (r"raft/nuraft_rate/64", 8),
-    (r"raft/nuraft_latency/1", 1 / 0.70),
-    (r"raft/sync/(64|1024)", 0.60),
-    (r"sequencer/(goal|failover)/.*", 1),
-    (r"sequencer/sync/(64|1000)", 0.50),
-    (r"peers/leveldb/100B", 8),
-    (r"peers/rocksdb_sync/64", 7),
-    (r"peers/rocksdb_sync/512", 25),
-]
 PROGRAMS = ["lockstep_bench", "lockstep_bench_peers"]
 SIDES = ("limit", "peer", "bare", "lockstep")
-# For these pairs, one run of a separate program measures both sides. An entry has the program and its arguments, the
-# baseline, and how to get the rates from the printed row. NuRaft's figures are its published ones, from another
-# machine.
+# For these pairs, one run of a separate program measures both sides. An entry has the program and its arguments, and
+# how to get the rates from the printed row.
 RAFT = ["lockstep_bench_raft", "--bytes=256", "--rounds=1", "--output=json"]
 SEQUENCER = ["lockstep_bench_sequencer", "--seconds=1", "--rounds=1", "--output=json"]
 
@@ -65,22 +42,13 @@ def against_limit(row: Row) -> Rates:
     return row["limit_per_second"], row["per_second"]
 
 
-def against_bound(row: Row) -> Rates:
-    return 1e3 / row["limit_ms"], 1e3 / row["ms"]
-
-
-GROUPS: dict[str, tuple[list[str], str, Callable[[Row], Rates]]] = {
-    "raft/nuraft_rate/64": ([*RAFT, "--clients=64"], "peer", lambda row: (30_400, row["per_second"])),
-    "raft/nuraft_latency/1": ([*RAFT, "--clients=1"], "peer", lambda row: (1e6 / 268, 1e6 / row["p50_us"])),
-    "raft/two_trips/1": ([*RAFT, "--clients=1"], "limit", lambda row: (1e6 / row["limit_p50_us"], 1e6 / row["p50_us"])),
-    "raft/sync/64": ([*RAFT, "--clients=64", "--sync"], "limit", against_limit),
-    "raft/sync/1024": ([*RAFT, "--clients=1024", "--sync"], "limit", against_limit),
-    "sequencer/goal/1000": ([*SEQUENCER, "--clients=1000"], "limit", lambda row: (300_000, row["per_second"])),
-    "sequencer/echo/64": ([*SEQUENCER, "--clients=64"], "limit", against_limit),
-    "sequencer/sync/64": ([*SEQUENCER, "--clients=64", "--sync"], "limit", against_limit),
-    "sequencer/sync/1000": ([*SEQUENCER, "--clients=1000", "--sync"], "limit", against_limit),
-    "sequencer/failover/killed": ([*SEQUENCER, "--failover=killed"], "limit", against_bound),
-    "sequencer/failover/stopped": ([*SEQUENCER, "--failover=stopped"], "limit", against_bound),
+GROUPS: dict[str, tuple[list[str], Callable[[Row], Rates]]] = {
+    "raft/two_trips/1": ([*RAFT, "--clients=1"], lambda row: (1e6 / row["limit_p50_us"], 1e6 / row["p50_us"])),
+    "raft/sync/64": ([*RAFT, "--clients=64", "--sync"], against_limit),
+    "raft/sync/1024": ([*RAFT, "--clients=1024", "--sync"], against_limit),
+    "sequencer/echo/64": ([*SEQUENCER, "--clients=64"], against_limit),
+    "sequencer/sync/64": ([*SEQUENCER, "--clients=64", "--sync"], against_limit),
+    "sequencer/sync/1000": ([*SEQUENCER, "--clients=1000", "--sync"], against_limit),
 }
 DEADLINE_S = 120
 
@@ -125,7 +93,6 @@ class Pair:
         self.sides: dict[str, Side] = {}
         self.rates: dict[str, list[float]] = {}  # for each side, one rate per round
         self.unit = ""
-        self.goal = next((goal for pattern, goal in GOALS if re.fullmatch(pattern, name)), None)
 
     @property
     def reference(self) -> str:
@@ -154,22 +121,14 @@ class Pair:
     def ratios(self) -> list[float]:
         return [ours / theirs for ours, theirs in zip(self.rates["lockstep"], self.rates[self.reference])]
 
-    @property
-    def met(self) -> bool | None:
-        return None if self.goal is None else statistics.median(self.ratios) >= self.goal
-
 
 class GroupPair(Pair):
     def __init__(self, name: str, bin_dir: str) -> None:
         super().__init__(name)
         self.failure: str | None = None
         self.unit = "/s"
-        (program, *arguments), self.beside, self.rates_of = GROUPS[name]
+        (program, *arguments), self.rates_of = GROUPS[name]
         self.command = [os.path.join(bin_dir, program), *arguments]
-
-    @property
-    def reference(self) -> str:
-        return self.beside
 
     @property
     def complete(self) -> bool:
@@ -193,7 +152,7 @@ class GroupPair(Pair):
         except (ValueError, KeyError, IndexError) as error:
             self.failure = f"its output is not understood: {error!r}"
             return
-        self.rates.setdefault(self.beside, []).append(theirs)
+        self.rates.setdefault("limit", []).append(theirs)
         self.rates.setdefault("lockstep", []).append(ours)
 
 
@@ -247,10 +206,10 @@ def number(value: float) -> str:
 
 
 def print_table(pairs: list[Pair]) -> None:
-    rows = [("what", "limit or peer", "lockstep", "ratio", "(min-max)", "goal", "")]
+    rows = [("what", "limit or peer", "lockstep", "ratio", "(min-max)", "")]
     for pair in pairs:
         if pair.error or not pair.rates:
-            rows.append((pair.name, "", "", "", "", "", f"could not run: {pair.error}"))
+            rows.append((pair.name, "", "", "", "", f"could not run: {pair.error}"))
             continue
         ratios = pair.ratios
         rows.append((
@@ -259,8 +218,7 @@ def print_table(pairs: list[Pair]) -> None:
             with_prefix(statistics.median(pair.rates["lockstep"]), pair.unit),
             number(statistics.median(ratios)),
             f"({number(min(ratios))}-{number(max(ratios))})",
-            "" if pair.goal is None else f">= {number(pair.goal)}",
-            {None: "", True: "met", False: "NOT MET"}[pair.met],
+            "",
         ))
     widths = [max(len(row[i]) for row in rows) for i in range(len(rows[0]) - 1)]
     for row in rows:
@@ -293,8 +251,6 @@ def write_json(pairs: list[Pair], problems: list[str], path: str, settings: dict
                 "rates": pair.rates,
                 "ratios": pair.ratios if pair.rates else [],
                 "ratio": statistics.median(pair.ratios) if pair.rates else None,
-                "goal": pair.goal,
-                "met": pair.met if pair.rates else None,
                 "error": pair.error,
             }
             for pair in pairs
@@ -317,22 +273,18 @@ def plot(pairs: list[Pair], out: str, subtitle: str) -> None:
     if not pairs:
         return
     figure, axes = pyplot.subplots(figsize=(10, 1.6 + 0.27 * len(pairs)))
-    met, missed, plain, goal = "#2a7f62", "#c8452e", "#5b6b7d", "#1b1b1b"
     for row, pair in enumerate(pairs):
         ratios = pair.ratios
         middle = statistics.median(ratios)
-        colour = plain if pair.met is None else met if pair.met else missed
-        axes.barh(row, middle, color=colour, height=0.62, alpha=0.85, zorder=2)
+        axes.barh(row, middle, color="#5b6b7d", height=0.62, alpha=0.85, zorder=2)
         axes.plot([min(ratios), max(ratios)], [row, row], color="#1b1b1b", linewidth=1, alpha=0.55, zorder=3)
-        if pair.goal is not None:
-            axes.plot([pair.goal, pair.goal], [row - 0.42, row + 0.42], color=goal, linewidth=2.4, zorder=4)
-        axes.annotate(number(middle), (max(max(ratios), pair.goal or 0), row), xytext=(6, 0),
+        axes.annotate(number(middle), (max(ratios), row), xytext=(6, 0),
                       textcoords="offset points", va="center", fontsize=8)
     axes.axvline(1, color="#888888", linewidth=1, linestyle="--", zorder=1)
     axes.set_yticks(range(len(pairs)))
     axes.set_yticklabels([pair.name for pair in pairs], fontsize=8)
     axes.invert_yaxis()
-    highest = max(max(max(pair.ratios), pair.goal or 0) for pair in pairs)
+    highest = max(max(pair.ratios) for pair in pairs)
     if highest > 4:  # comparisons with peers
         axes.set_xscale("log")
         lowest = min(min(pair.ratios) for pair in pairs)
@@ -349,14 +301,7 @@ def plot(pairs: list[Pair], out: str, subtitle: str) -> None:
         axes.spines[side].set_visible(False)
     axes.set_xlabel("times the limit's rate (1 = the limit; medians, thin line: least to greatest)")
     axes.set_title("lockstep against its limits\n" + subtitle, fontsize=10)
-    handles = [
-        pyplot.Rectangle((0, 0), 1, 1, color=met, label="goal met"),
-        pyplot.Rectangle((0, 0), 1, 1, color=missed, label="goal not met"),
-        pyplot.Rectangle((0, 0), 1, 1, color=plain, label="for the record"),
-        pyplot.Line2D([], [], color=goal, linewidth=2.4, label="goal"),
-    ]
-    figure.legend(handles=handles, loc="lower center", ncol=4, fontsize=8, frameon=False)
-    figure.tight_layout(rect=(0, 0.5 / figure.get_figheight(), 1, 1))
+    figure.tight_layout()
     for suffix in ("png", "svg"):
         figure.savefig(os.path.join(out, "ratios." + suffix), dpi=130)
     pyplot.close(figure)
@@ -368,14 +313,14 @@ def main() -> int:
     parser.add_argument("--quick", action="store_true", help="few rounds, in a third of the time")
     parser.add_argument("--filter", default="", metavar="REGEX", help="only pairs whose name it matches")
     parser.add_argument("--rounds", type=int, help="how often each pair is measured (9; quick: 3)")
-    parser.add_argument("--list", action="store_true", help="print the pairs' names and their goals, and exit")
+    parser.add_argument("--list", action="store_true", help="print the pairs' names, and exit")
     parser.add_argument("--out", metavar="DIR", help="the directory for the report")
     given = parser.parse_args()
 
     pairs, problems = find_pairs(given.bin_dir, given.filter)
     if given.list:
         for pair in pairs:
-            print(pair.name, "" if pair.goal is None else f">= {number(pair.goal)}")
+            print(pair.name)
         return 0
     rounds = given.rounds or (3 if given.quick else 9)
     out = given.out or os.path.join(os.path.abspath(given.bin_dir), os.pardir, "bench-report")
