@@ -121,49 +121,49 @@ measurement channel_echo(std::size_t bytes) {
 
 // --- Pipelined
 
-// The receiver reads until it has all bytes, and answers with one byte.
-void receive_raw(int fd, std::size_t bytes) {
-  std::vector<char> buffer(256 << 10);
-  for (std::size_t got = 0; got < bytes;) {
-    const ssize_t more = ::recv(fd, buffer.data(), buffer.size(), 0);
-    if (more <= 0) throw_errno("recv");
-    got += static_cast<std::size_t>(more);
-  }
-  write_all(fd, "d", 1);
+std::size_t encode_frame(std::byte* to, std::uint64_t id, bytes_view payload) {
+  encode_frame_header(to, {1, frame_flag::none, id}, payload.size(), xxh3_64(payload));
+  std::memcpy(to + frame_header_bytes, payload.data(), payload.size());
+  return frame_header_bytes + payload.size();
 }
 
-constexpr std::size_t wire_frame = frame_header_bytes + pipelined_payload;
-
-// Copies frames into a 64 KiB buffer and sends it, without inspecting them.
-void send_coalesced(int fd, payloads& source, std::size_t frames) {
-  static std::vector<char> buffer(64 << 10);
-  std::size_t used = 0;
-  for (std::size_t i = 0; i < frames; ++i) {
-    if (used + wire_frame > buffer.size()) {
-      write_all(fd, buffer.data(), used);
-      used = 0;
-    }
-    std::memcpy(buffer.data() + used, source.next().data(), wire_frame);
-    used += wire_frame;
+// The limit: the sender checksums each frame, and the receiver verifies each.
+void receive_frames(int from, std::size_t count) {
+  frame_decoder decoder(1 << 20, chunk_bytes);
+  while (count != 0) {
+    const mutable_bytes room = decoder.prepare();
+    const ssize_t got = ::recv(from, room.data(), room.size(), 0);
+    if (got <= 0) throw_errno("recv");
+    decoder.commit(static_cast<std::size_t>(got));
+    for (frame_view frame; decoder.next(frame) == verdict::ok;) --count;
   }
-  write_all(fd, buffer.data(), used);
+  write_all(from, "d", 1);
+}
+
+void send_frames(int to, std::size_t count) {
+  static payloads source(pipelined_payload);
+  static std::vector<std::byte> buffer(chunk_bytes);
+  std::size_t used = 0;
+  for (std::size_t i = 0; i < count; ++i) {
+    if (used + frame_header_bytes + pipelined_payload > buffer.size())
+      write_all(to, as_chars(buffer.data()), std::exchange(used, 0));
+    used += encode_frame(buffer.data() + used, i, source.next());
+  }
+  write_all(to, as_chars(buffer.data()), used);
+  wait_for_answer(to);
 }
 
 measurement raw_pipelined() {
   auto [here, there] = tcp_pair();
-  const other_side receiving(1, [&, fd = there.get()] {
+  const other_side receiving(1, [&] {
     here.reset();
-    receive_raw(fd, pipelined_warm_up * wire_frame);
-    receive_raw(fd, pipelined_frames * wire_frame);
+    for (const std::size_t count : {pipelined_warm_up, pipelined_frames}) receive_frames(there.get(), count);
   });
   there.reset();
   const pinned to_first(0);
-  payloads source(wire_frame);
-  send_coalesced(here.get(), source, pipelined_warm_up);
-  wait_for_answer(here.get());
+  send_frames(here.get(), pipelined_warm_up);
   const stopwatch watch;
-  send_coalesced(here.get(), source, pipelined_frames);
-  wait_for_answer(here.get());
+  send_frames(here.get(), pipelined_frames);
   return {watch.seconds(), pipelined_frames, 0};
 }
 

@@ -72,10 +72,7 @@ def limits(now: Round) -> Samples:
     pairs = {pair.name: pair for pair in run.find_pairs(str(now.programs), "")[0]}
     with tempfile.TemporaryDirectory() as scratch:
         for name in rows.LIMITS:
-            sides = dict(pairs[name].sides)
-            if name in rows.BARE:
-                sides["bare"] = pairs[f"bare/{name}"].sides["limit"]
-            for label, side in now.in_turns(sides.items()):
+            for label, side in now.in_turns(pairs[name].sides.items()):
                 measured = side.measure(scratch)
                 if measured is None:
                     raise RuntimeError(f"{name}/{label}: {side.error}")

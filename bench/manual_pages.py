@@ -83,8 +83,8 @@ def against_database(of: Results, ours: str, theirs: str) -> Ratio:
     return of.ratio(f"prkdb/{ours}/64 clients", f"prkdb/{theirs}/64 clients")
 
 
-def against_limit(of: Results, name: str, side: str = "limit") -> Ratio:
-    return of.ratio(f"{name}/lockstep", f"{name}/{side}")
+def against_limit(of: Results, name: str) -> Ratio:
+    return of.ratio(f"{name}/lockstep", f"{name}/limit")
 
 
 def peers(of: Results) -> str:
@@ -151,12 +151,10 @@ def limits(of: Results) -> str:
         return f"{number(value / 2**30)} GiB" if rows.LIMITS[name] == "B/s" else number(value)
 
     lines = [
-        [f"`{name}`", rate(name, "lockstep")]
-        + (["", ""] if name in rows.ONLY_BARE else [rate(name, "limit"), times(against_limit(of, name))])
-        + [times(against_limit(of, name, "bare")) if name in rows.BARE else ""]
+        [f"`{name}`", rate(name, "lockstep"), rate(name, "limit"), times(against_limit(of, name))]
         for name in rows.LIMITS
     ]
-    return table("name | lockstep, a second | limit, a second | ratio | ratio to the bare program", lines)
+    return table("name | lockstep, a second | limit, a second | ratio", lines)
 
 
 def group_rates(of: Results, block: str, counts: list[int], *, synced_rate: bool) -> str:

@@ -65,7 +65,7 @@ def draw(of: Results) -> None:
         systems[f"{ours} : {theirs}{', no sync' * ('no sync' in load)}"] = pages.against_peer(of, name)
     for ours, theirs in pages.DATABASE_PEERS:
         systems[f"{rows.DATABASES[ours]} : {rows.DATABASES[theirs]}"] = pages.against_database(of, ours, theirs)
-    limits = {name: pages.against_limit(of, name) for name in rows.LIMITS if name not in rows.ONLY_BARE}
+    limits = {name: pages.against_limit(of, name) for name in rows.LIMITS}
 
     matplotlib.rcParams.update({"font.size": 9, "svg.hashsalt": "lockstep"})  # the salt keeps the ids the same
     figure, (upper, lower) = pyplot.subplots(2, figsize=(8.5, 6.8), height_ratios=[len(systems), len(limits)])

@@ -79,17 +79,13 @@ LIMITS = {  # the pairs of run.py, with their unit
     "frame/echo/64B": "/s",
     "frame/pipelined/100B": "/s",
     "append/100B/recycled": "/s",
-    "append/1KiB/new": "/s",
     "durable/1/inline": "/s",
     "durable/1/offloaded": "/s",
     "durable/512/offloaded": "/s",
     "recovery/scan/1KiB": "B/s",
-    "ship/memory/1KiB": "B/s",
     "ship/sealed/1KiB": "B/s",
     "ship/follower_log/1KiB": "B/s",
 }
-BARE = ["frame/pipelined/100B", "append/100B/recycled", "ship/sealed/1KiB", "ship/follower_log/1KiB"]
-ONLY_BARE = ["ship/sealed/1KiB"]  # the rate of its limit varies severalfold, and bounds nothing
 IN_FLIGHT = [1, 64, 1024]
 FIXED_RATES = [1000, 4000, 16_000, 64_000, 256_000]
 PERCENTILES = {"p50": "p50", "p99": "p99", "p999": "p99.9"}

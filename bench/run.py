@@ -3,11 +3,10 @@
 
 usage: run.py BIN-DIR [--quick] [--filter REGEX] [--rounds N] [--list] [--out DIR]
 
-A benchmark is named <what>/<variant>/limit, .../lockstep or .../peer. A side .../bare adds the pair
-bare/<what>/<variant>, whose limit is that bare program. Each measurement runs in its own process. Every round measures
-every pair, and the two sides swap order from round to round, so a temporary slowdown affects both sides and all pairs
-alike. The ratio is the limit's time divided by lockstep's for the same work: 1 matches the limit, and higher is better.
-The table shows the median and the range over the rounds.
+A benchmark is named <what>/<variant>/limit, .../lockstep or .../peer. Each measurement runs in its own process. Every
+round measures every pair, and the two sides swap order from round to round, so a temporary slowdown affects both sides
+and all pairs alike. The ratio is the limit's time divided by lockstep's for the same work: 1 matches the limit, and
+higher is better. The table shows the median and the range over the rounds.
 
 Writes report.json, ratios.png and ratios.svg (with matplotlib) to BIN-DIR/../bench-report. Exits 1 when something could
 not run, never because of a ratio. docs/benchmarks.md defines the limits.
@@ -31,7 +30,7 @@ Row = dict[str, Any]  # one row of a benchmark's JSON
 Rates = tuple[float, float]
 
 PROGRAMS = ["lockstep_bench", "lockstep_bench_peers"]
-SIDES = ("limit", "peer", "bare", "lockstep")
+SIDES = ("limit", "peer", "lockstep")
 # For these pairs, one run of a separate program measures both sides. An entry has the program and its arguments, and
 # how to get the rates from the printed row.
 RAFT = ["lockstep_bench_raft", "--bytes=256", "--rounds=1", "--output=json"]
@@ -176,9 +175,6 @@ def find_pairs(bin_dir: str, pattern: str) -> tuple[list[Pair], list[str]]:
             elif re.search(pattern, found[1]):
                 pair = pairs.setdefault(found[1], Pair(found[1]))
                 pair.sides[found[2]] = Side(program, full_name)
-    for pair in [pair for pair in pairs.values() if "bare" in pair.sides and pair.complete]:
-        against_bare = pairs[f"bare/{pair.name}"] = Pair(f"bare/{pair.name}")
-        against_bare.sides = {"limit": pair.sides.pop("bare"), "lockstep": pair.sides["lockstep"]}
     for group in (GroupPair(name, bin_dir) for name in GROUPS if re.search(pattern, name)):
         if os.path.exists(group.command[0]):
             pairs[group.name] = group

@@ -4,8 +4,6 @@
 // from the moment when both are ready until the receiver reports that it has everything.
 
 #include <signal.h>
-#include <sys/mman.h>
-#include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -20,12 +18,12 @@
 
 #include "common.hpp"
 #include "lockstep/async/task_group.hpp"
-#include "lockstep/base/checksum.hpp"
 #include "lockstep/catchup/follower.hpp"
 #include "lockstep/catchup/source.hpp"
 #include "lockstep/frame/channel.hpp"
 #include "lockstep/log/cursor.hpp"
 #include "raft_member.hpp"
+#include "ship_limits.hpp"
 #include "workloads.hpp"
 
 namespace lockstep::bench {
@@ -97,92 +95,6 @@ class receiver {
   descriptor from_{-1};
   pid_t child_ = -1;
 };
-
-// --- The limits
-
-std::string plain_file() {
-  return fixture("shipped", [](const std::string& unfinished) {
-    const descriptor made(unfinished, O_WRONLY | O_CREAT | O_TRUNC);
-    payloads source(64 << 10);
-    for (std::uint64_t done = 0; done < shipped_bytes; done += 64 << 10) {
-      write_all(made.get(), reinterpret_cast<const char*>(source.next().data()), 64 << 10);
-    }
-  });
-}
-
-// Receives until the sender closes. Passes each full buffer, and the last one, to `use`.
-template <class Use>
-void receive_all(int from, Use use) {
-  std::vector<char> buffer(chunk_bytes, 1);
-  std::size_t filled = 0;
-  for (;;) {
-    const ssize_t got = ::recv(from, buffer.data() + filled, buffer.size() - filled, 0);
-    if (got < 0) throw_errno("recv");
-    filled += static_cast<std::size_t>(got);
-    if (got == 0 || filled == buffer.size()) {
-      use(buffer.data(), filled);
-      filled = 0;
-    }
-    if (got == 0) return;
-  }
-}
-
-// Uses sendfile, with a receiver that does not inspect the bytes.
-measurement plain_sendfile() {
-  const descriptor file(plain_file(), O_RDONLY);
-  auto [here, there] = tcp_pair();
-  const receiver receiving([&, from = there.get()](const receiver::reporter& reports) {
-    here.reset();
-    reports.say('r');
-    receive_all(from, [](const char*, std::size_t) {});
-    reports.say('d');
-  });
-  there.reset();
-  const pinned to_first(0);
-  receiving.wait();
-  const stopwatch watch;
-  off_t at = 0;
-  while (static_cast<std::uint64_t>(at) < shipped_bytes) {
-    if (::sendfile(here.get(), file.get(), &at, chunk_bytes) < 0) throw_errno("sendfile");
-  }
-  ::shutdown(here.get(), SHUT_WR);
-  receiving.wait();
-  return {watch.seconds(), 0, shipped_bytes};
-}
-
-// Maps and sends the file. The receiver hashes the bytes and writes them to a new file.
-measurement mapped_send_hashed_and_written() {
-  const descriptor file(plain_file(), O_RDONLY);
-  const temporary copy("shipped-copy");
-  auto [here, there] = tcp_pair();
-  const receiver receiving([&, from = there.get()](const receiver::reporter& reports) {
-    here.reset();
-    const descriptor to(copy.path(), O_WRONLY | O_CREAT | O_TRUNC);
-    reports.say('r');
-    receive_all(from, [&](const char* bytes, std::size_t count) {
-      benchmark::DoNotOptimize(xxh3_64({reinterpret_cast<const std::byte*>(bytes), count}));
-      write_all(to.get(), bytes, count);
-    });
-    reports.say('d');
-  });
-  there.reset();
-  const pinned to_first(0);
-  receiving.wait();
-  const stopwatch watch;
-  void* const mapped = ::mmap(nullptr, shipped_bytes, PROT_READ, MAP_SHARED, file.get(), 0);
-  if (mapped == MAP_FAILED) throw_errno("mmap");
-  for (std::uint64_t at = 0; at < shipped_bytes;) {
-    const ssize_t sent = ::send(here.get(), static_cast<const char*>(mapped) + at,
-                                std::min<std::uint64_t>(chunk_bytes, shipped_bytes - at), MSG_NOSIGNAL);
-    if (sent < 0) throw_errno("send");
-    at += static_cast<std::uint64_t>(sent);
-  }
-  ::shutdown(here.get(), SHUT_WR);
-  receiving.wait();
-  const double seconds = watch.seconds();
-  ::munmap(mapped, shipped_bytes);
-  return {seconds, 0, shipped_bytes};
-}
 
 // --- Records over a channel, verified
 
@@ -267,9 +179,8 @@ measurement ship_from_memory(std::size_t payload_bytes) {
   std::unique_ptr<append_log> log;
   on.run(open_into(log, on.env, directory.path(), options));
   payloads source(payload_bytes);
-  const std::size_t tail_bytes = options.hot_tail_bytes * 3 / 4;
-  on.run(append_records(*log, source, payload_bytes, tail_bytes / log_format::record_bytes(payload_bytes)));
-  const measurement result = ship_to_verifier(on, *log, shipped_bytes / tail_bytes);
+  on.run(append_records(*log, source, payload_bytes, tail_bytes() / log_format::record_bytes(payload_bytes)));
+  const measurement result = ship_to_verifier(on, *log, shipped_bytes / tail_bytes());
   on.run(log->close());
   return result;
 }
@@ -485,13 +396,13 @@ measurement ship_to_new_member(const record_size& size) {
 const bool registered = [] {
   for (const record_size& size : record_sizes) {
     const std::string name = size.name;
-    add("ship/memory/" + name + "/limit", 3, plain_sendfile);
+    add("ship/memory/" + name + "/limit", 3, [size] { return ship_memory_limit(size.bytes); });
     add("ship/memory/" + name + "/lockstep", 3, [size] { return ship_from_memory(size.bytes); });
-    add("ship/sealed/" + name + "/limit", 3, plain_sendfile);
+    add("ship/sealed/" + name + "/limit", 3, [size] { return ship_file_limit(size, receiver_does::verify); });
     add("ship/sealed/" + name + "/lockstep", 3, [size] { return ship_sealed(size); });
     add("ship/cursor/" + name + "/limit", 3, [size] { return replay_sealed(size, &cursor::try_next_unverified); });
     add("ship/cursor/" + name + "/lockstep", 3, [size] { return replay_sealed(size, &cursor::try_next); });
-    add("ship/follower_log/" + name + "/limit", 3, mapped_send_hashed_and_written);
+    add("ship/follower_log/" + name + "/limit", 3, [size] { return ship_file_limit(size, receiver_does::store); });
     add("ship/follower_log/" + name + "/lockstep", 3, [size] { return ship_to_follower(size); });
     add("ship/raft_member/" + name + "/limit", 3, [size] { return ship_to_follower(size); });
     add("ship/raft_member/" + name + "/lockstep", 3, [size] { return ship_to_new_member(size); });

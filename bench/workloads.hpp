@@ -1,10 +1,11 @@
-// The sizes that a benchmark, its limit and its bare program (bare.cpp) have in common, and their second process.
+// What the benchmarks and their limits have in common: sizes, a bare writer of records, and a second process.
 #pragma once
 
 #include <poll.h>
 #include <sys/wait.h>
 
 #include "common.hpp"
+#include "lockstep/log/codec.hpp"
 
 namespace lockstep::bench {
 
@@ -27,6 +28,25 @@ inline std::size_t warm_up_records(std::size_t payload_bytes) {
 
 inline constexpr std::size_t chunk_bytes = 256 << 10;
 inline constexpr std::uint64_t shipped_bytes = std::uint64_t{256} << 20;
+
+inline const char* as_chars(const std::byte* bytes) { return reinterpret_cast<const char*>(bytes); }
+
+inline position encode_record(std::byte* to, const position& last, bytes_view payload) {
+  return log_codec::encode_parts(to, last, 1, data_record, std::span<const bytes_view, 1>(&payload, 1));
+}
+
+/// Encodes and chains each record into one buffer, and writes that.
+inline void write_records(int to, payloads& source, std::size_t payload_bytes, std::size_t count) {
+  static std::vector<std::byte> buffer(chunk_bytes);
+  const std::size_t bytes = log_format::record_bytes(payload_bytes);
+  position last;
+  std::size_t used = 0;
+  for (std::size_t i = 0; i < count; ++i, used += bytes) {
+    if (used + bytes > buffer.size()) write_all(to, as_chars(buffer.data()), std::exchange(used, 0));
+    last = encode_record(buffer.data() + used, last, source.next());
+  }
+  write_all(to, as_chars(buffer.data()), used);
+}
 
 /// The other side of a measurement, in a process of its own on `processor`.
 class other_side {

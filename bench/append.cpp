@@ -20,29 +20,21 @@
 namespace lockstep::bench {
 namespace {
 
+enum class segment_state { fresh, recycled };
+
 // --- Append without sync
 
-// Writes as many bytes as the encoded records have, through a 256 KiB buffer into a growing file.
-measurement append_limit(std::size_t payload_bytes) {
+measurement append_limit(std::size_t payload_bytes, segment_state state) {
   const temporary file("append-limit");
   const descriptor to(file.path(), O_WRONLY | O_CREAT | O_TRUNC);
-  const std::size_t bytes = log_format::record_bytes(payload_bytes);
-  payloads source(bytes);
-  std::vector<char> buffer(256 << 10);
-  std::memset(buffer.data(), 1, buffer.size());
   const std::size_t count = timed_records(payload_bytes);
-  std::size_t used = 0;
-
-  const stopwatch watch;
-  for (std::size_t i = 0; i < count; ++i) {
-    if (used + bytes > buffer.size()) {
-      write_all(to.get(), buffer.data(), used);
-      used = 0;
-    }
-    std::memcpy(buffer.data() + used, source.next().data(), bytes);
-    used += bytes;
+  payloads source(payload_bytes);
+  if (state == segment_state::recycled) {
+    write_records(to.get(), source, payload_bytes, count);
+    if (::fdatasync(to.get()) != 0 || ::lseek(to.get(), 0, SEEK_SET) != 0) throw_errno("rewind");
   }
-  write_all(to.get(), buffer.data(), used);
+  const stopwatch watch;
+  write_records(to.get(), source, payload_bytes, count);
   return {watch.seconds(), count, 0};
 }
 
@@ -158,8 +150,6 @@ awaitable<void> append_durably_together(append_log& log, payloads& source, std::
   co_await tasks.join();
 }
 
-enum class segment_state { fresh, recycled };
-
 measurement durable_append(std::size_t waiters, sync_on where, segment_state state) {
   log_options options;
   options.sync_where = where;
@@ -175,10 +165,9 @@ measurement durable_append(std::size_t waiters, sync_on where, segment_state sta
 const bool registered = [] {
   for (const record_size& size : record_sizes) {
     const std::string what = std::string("append/") + size.name;
-    const auto limit = [size] { return append_limit(size.bytes); };
-    add(what + "/new/limit", 6, limit);
+    add(what + "/new/limit", 6, [size] { return append_limit(size.bytes, segment_state::fresh); });
     add(what + "/new/lockstep", 6, [size] { return append_to_new_segment(size.bytes); });
-    add(what + "/recycled/limit", 6, limit);
+    add(what + "/recycled/limit", 4, [size] { return append_limit(size.bytes, segment_state::recycled); });
     add(what + "/recycled/lockstep", 1, [size] { return append_to_recycled_segment(size.bytes); });
   }
   for (const std::size_t waiters : {1U, 8U, 64U, 512U}) {
