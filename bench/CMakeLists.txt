@@ -1,4 +1,4 @@
-# bench/*.cpp        into lockstep_bench (Google Benchmark)
+# bench/*.cpp        into lockstep_bench (Google Benchmark); append.cpp and ship.cpp also into programs of their own
 # bench/groups/*.cpp, bench/raft/*.cpp, bench/sequencer/*.cpp
 #                    into lockstep_bench_groups, _raft and _sequencer, programs of their own since they start processes
 # bench/service/     lockstep_bench_service, where SQLite is installed, and lockstep_bench_empty_service;
@@ -15,12 +15,14 @@ if(NOT LOCKSTEP_OPTIMIZE_BENCHMARKS)
   link_libraries(lockstep_compiled_sequencer)
 endif()
 
-file(GLOB bench_sources CONFIGURE_DEPENDS *.cpp)
-if(bench_sources)
-  add_executable(lockstep_bench ${bench_sources})
-  target_include_directories(lockstep_bench PRIVATE "${CMAKE_CURRENT_SOURCE_DIR}")
-  target_link_libraries(lockstep_bench PRIVATE lockstep::lockstep benchmark::benchmark_main)
-endif()
+add_executable(lockstep_bench frame.cpp recovery.cpp)
+foreach(part IN ITEMS append ship)
+  add_library(lockstep_bench_${part}_unit OBJECT ${part}.cpp)
+  target_link_libraries(lockstep_bench_${part}_unit PUBLIC lockstep::lockstep benchmark::benchmark_main)
+  add_executable(lockstep_bench_${part})
+  target_link_libraries(lockstep_bench_${part} PRIVATE lockstep_bench_${part}_unit)
+  target_link_libraries(lockstep_bench PRIVATE lockstep_bench_${part}_unit)
+endforeach()
 
 foreach(group IN ITEMS groups raft sequencer)
   find_package(CLI11 REQUIRED)
@@ -35,6 +37,9 @@ endforeach()
 add_test(NAME lockstep_bench_sequencer COMMAND lockstep_bench_sequencer --clients=16 --seconds=0.1 --rounds=1
                                                --leader-timeout=10000)
 set_tests_properties(lockstep_bench_sequencer PROPERTIES LABELS e2e TIMEOUT 120)
+add_test(NAME lockstep_bench_ship COMMAND python3 -B "${CMAKE_CURRENT_SOURCE_DIR}/run.py"
+                                          "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}" ship --rounds=1 --filter=live/100B)
+set_tests_properties(lockstep_bench_ship PROPERTIES LABELS e2e TIMEOUT 300 PASS_REGULAR_EXPRESSION "live/100B .* µs")
 if(TARGET cityhall AND NOT LOCKSTEP_SANITIZE)
   add_test(NAME lockstep_bench_growth COMMAND python3 -B "${CMAKE_CURRENT_SOURCE_DIR}/growth/run.py"
                                               "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}" --quick=1000

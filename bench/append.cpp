@@ -38,12 +38,6 @@ measurement append_limit(std::size_t payload_bytes, segment_state state) {
   return {watch.seconds(), count, 0};
 }
 
-log_options without_sync() {
-  log_options options;
-  options.sync = sync_policy::never;
-  return options;
-}
-
 // A log that stays open while successive segments are filled.
 struct appending_log {
   explicit appending_log(std::size_t payload_bytes, const log_options& options = without_sync())
@@ -144,10 +138,24 @@ awaitable<void> append_durably(append_log& log, bytes_view payload, std::size_t 
   }
 }
 
-awaitable<void> append_durably_together(append_log& log, payloads& source, std::size_t waiters, std::size_t times) {
+awaitable<void> time_appends(append_log& log, bytes_view payload, std::size_t times, std::vector<double>& latencies) {
+  while (latencies.size() < times) {
+    const stopwatch watch;
+    co_await append_durably(log, payload, 1);
+    latencies.push_back(watch.seconds());
+  }
+}
+
+// Only one waiter reads the clock, which would cost each as much as its append.
+awaitable<void> append_durably_together(appending_log& in, std::size_t waiters, std::size_t times,
+                                        measurement& result) {
+  result = {0, times * waiters, 0};
+  const stopwatch watch;
   task_group tasks(co_await this_coro::executor);
-  for (std::size_t i = 0; i < waiters; ++i) tasks.spawn(append_durably(log, source.next(), times));
+  for (std::size_t i = 1; i < waiters; ++i) tasks.spawn(append_durably(*in.log, in.source.next(), times));
+  tasks.spawn(time_appends(*in.log, in.source.next(), times, result.latencies));
   co_await tasks.join();
+  result.seconds = watch.seconds();
 }
 
 measurement durable_append(std::size_t waiters, sync_on where, segment_state state) {
@@ -155,11 +163,10 @@ measurement durable_append(std::size_t waiters, sync_on where, segment_state sta
   options.sync_where = where;
   appending_log in(durable_payload, options);
   while (state == segment_state::recycled && !in.in_recycled_segment()) in.on.run(in.roll_and_compact());
-  in.on.run(append_durably_together(*in.log, in.source, waiters, warm_up_rounds));
-  const std::size_t rounds = timed_rounds(waiters);
-  const stopwatch watch;
-  in.on.run(append_durably_together(*in.log, in.source, waiters, rounds));
-  return {watch.seconds(), rounds * waiters, 0};
+  measurement result;
+  in.on.run(append_durably_together(in, waiters, warm_up_rounds, result));
+  in.on.run(append_durably_together(in, waiters, timed_rounds(waiters), result));
+  return result;
 }
 
 const bool registered = [] {

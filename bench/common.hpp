@@ -46,34 +46,41 @@ struct measurement {
   double seconds = 0;
   std::uint64_t items = 0;
   std::uint64_t bytes = 0;
+  std::vector<double> latencies{};  ///< in seconds; empty if the work has no single operations to wait for
 
   [[nodiscard]] double work() const { return static_cast<double>(items != 0 ? items : bytes); }
 };
 
-/// Registers a benchmark that calls `run` `times` times and reports the highest rate. That run is the one that other
-/// programs disturbed least.
+inline void report(benchmark::State& to, measurement result) {
+  to.SetIterationTime(result.seconds);
+  if (result.items != 0) to.SetItemsProcessed(static_cast<std::int64_t>(result.items));
+  if (result.bytes != 0) to.SetBytesProcessed(static_cast<std::int64_t>(result.bytes));
+  if (result.latencies.empty()) return;
+  std::sort(result.latencies.begin(), result.latencies.end());
+  to.counters["p50_us"] = 1e6 * result.latencies[result.latencies.size() / 2];
+  to.counters["p99_us"] = 1e6 * result.latencies[result.latencies.size() * 99 / 100];
+}
+
+/// The run with the highest rate is the one that other programs disturbed least.
+inline measurement best_of(int times, const std::function<measurement()>& run) {
+  measurement best = run();
+  for (int i = 1; i < times; ++i) {
+    measurement one = run();
+    if (one.seconds * best.work() < best.seconds * one.work()) best = std::move(one);
+  }
+  return best;
+}
+
+/// Registers a benchmark that reports the best of `times` calls of `run`.
 inline void add(const std::string& name, int times, std::function<measurement()> run) {
-  benchmark::RegisterBenchmark(name.c_str(),
-                               [times, run = std::move(run)](benchmark::State& state) {
-                                 measurement best;
-                                 try {
-                                   for (auto _ : state) {
-                                     for (int i = 0; i < times; ++i) {
-                                       const measurement one = run();
-                                       if (best.seconds == 0 || one.seconds * best.work() < best.seconds * one.work())
-                                         best = one;
-                                     }
-                                     state.SetIterationTime(best.seconds);
-                                   }
-                                 } catch (const std::exception& error) {
-                                   state.SkipWithError(error.what());
-                                 }
-                                 if (best.items != 0) state.SetItemsProcessed(static_cast<std::int64_t>(best.items));
-                                 if (best.bytes != 0) state.SetBytesProcessed(static_cast<std::int64_t>(best.bytes));
-                               })
-      ->UseManualTime()
-      ->Iterations(1)
-      ->Unit(benchmark::kMillisecond);
+  const auto measure = [times, run = std::move(run)](benchmark::State& state) {
+    try {
+      for (auto _ : state) report(state, best_of(times, run));
+    } catch (const std::exception& error) {
+      state.SkipWithError(error.what());
+    }
+  };
+  benchmark::RegisterBenchmark(name.c_str(), measure)->UseManualTime()->Iterations(1)->Unit(benchmark::kMillisecond);
 }
 
 class stopwatch {

@@ -1,15 +1,15 @@
 #!/usr/bin/python3
 """Runs the benchmarks as pairs, a limit and lockstep, and reports their ratios.
 
-usage: run.py BIN-DIR [--quick] [--filter REGEX] [--rounds N] [--list] [--out DIR]
+usage: run.py BIN-DIR [append|ship] [--quick] [--filter REGEX] [--rounds N] [--list] [--out DIR]
 
 A benchmark is named <what>/<variant>/limit, .../lockstep or .../peer. Each measurement runs in its own process. Every
 round measures every pair, and the two sides swap order from round to round, so a temporary slowdown affects both sides
 and all pairs alike. The ratio is the limit's time divided by lockstep's for the same work: 1 matches the limit, and
 higher is better. The table shows the median and the range over the rounds.
 
-Writes report.json, ratios.png and ratios.svg (with matplotlib) to BIN-DIR/../bench-report. Exits 1 when something could
-not run, never because of a ratio. docs/benchmarks.md defines the limits.
+Writes report.json to BIN-DIR/../bench-report, and without a part also ratios.png and ratios.svg. Exits 1 when something
+could not run, never because of a ratio. docs/benchmarks.md defines the limits.
 """
 
 from __future__ import annotations
@@ -29,7 +29,12 @@ from typing import Any, Callable
 Row = dict[str, Any]  # one row of a benchmark's JSON
 Rates = tuple[float, float]
 
-PROGRAMS = ["lockstep_bench", "lockstep_bench_peers"]
+PROGRAMS = ("lockstep_bench", "lockstep_bench_peers")
+PARTS = {  # each has a program of its own, and these rows by default
+    "append": r"append/(100B|1KiB)/|durable/(1|64|512)/offloaded",
+    "ship": r"ship/(live|memory|sealed|follower_log|raft_member)/1KiB",
+}
+PERCENTILES = ("p50_us", "p99_us")
 SIDES = ("limit", "peer", "lockstep")
 # For these pairs, one run of a separate program measures both sides. An entry has the program and its arguments, and
 # how to get the rates from the printed row.
@@ -59,6 +64,7 @@ class Side:
         self.program = program
         self.full_name = full_name
         self.error: str | None = None
+        self.row: Row = {}  # of the last measurement
 
     def measure(self, scratch: str) -> tuple[float, str] | None:
         """Returns (rate, unit): work per second."""
@@ -79,6 +85,7 @@ class Side:
         if found.get("error_occurred"):
             self.error = found.get("error_message", "failed")
             return None
+        self.row = found
         for key, unit in (("items_per_second", "/s"), ("bytes_per_second", "B/s")):
             if found.get(key):
                 return found[key], unit
@@ -91,6 +98,7 @@ class Pair:
         self.name = name
         self.sides: dict[str, Side] = {}
         self.rates: dict[str, list[float]] = {}  # for each side, one rate per round
+        self.latencies: dict[str, list[float]] = {}  # lockstep's, for each percentile that it reports
         self.unit = ""
 
     @property
@@ -115,6 +123,14 @@ class Pair:
             got[side], self.unit = measured
         for side, rate in got.items():
             self.rates.setdefault(side, []).append(rate)
+        self.note_latencies(self.sides["lockstep"].row)
+
+    def note_latencies(self, row: Row) -> None:
+        for key in row.keys() & PERCENTILES:
+            self.latencies.setdefault(key, []).append(row[key])
+
+    def latency_text(self, key: str) -> str:
+        return f"{statistics.median(self.latencies[key]):,.0f} µs" if key in self.latencies else ""
 
     @property
     def ratios(self) -> list[float]:
@@ -144,7 +160,8 @@ class GroupPair(Pair):
             if done.returncode != 0:
                 self.failure = f"ended with {done.returncode}: {done.stderr.strip()[-300:]}"
                 return
-            theirs, ours = self.rates_of(json.loads(done.stdout)["rows"][0])
+            row = json.loads(done.stdout)["rows"][0]
+            theirs, ours = self.rates_of(row)
         except subprocess.TimeoutExpired:
             self.failure = f"took longer than {DEADLINE_S} s"
             return
@@ -153,12 +170,13 @@ class GroupPair(Pair):
             return
         self.rates.setdefault("limit", []).append(theirs)
         self.rates.setdefault("lockstep", []).append(ours)
+        self.note_latencies(row)
 
 
-def find_pairs(bin_dir: str, pattern: str) -> tuple[list[Pair], list[str]]:
+def find_pairs(bin_dir: str, pattern: str, part: str | None = None) -> tuple[list[Pair], list[str]]:
     pairs: dict[str, Pair] = {}
     problems: list[str] = []
-    for program in (os.path.join(bin_dir, name) for name in PROGRAMS):
+    for program in (os.path.join(bin_dir, name) for name in ([f"lockstep_bench_{part}"] if part else PROGRAMS)):
         if not os.path.exists(program):
             if not program.endswith("_peers"):
                 problems.append(f"{program} is not there: build the preset `release` first")
@@ -175,7 +193,7 @@ def find_pairs(bin_dir: str, pattern: str) -> tuple[list[Pair], list[str]]:
             elif re.search(pattern, found[1]):
                 pair = pairs.setdefault(found[1], Pair(found[1]))
                 pair.sides[found[2]] = Side(program, full_name)
-    for group in (GroupPair(name, bin_dir) for name in GROUPS if re.search(pattern, name)):
+    for group in (GroupPair(name, bin_dir) for name in GROUPS if not part and re.search(pattern, name)):
         if os.path.exists(group.command[0]):
             pairs[group.name] = group
         else:
@@ -202,20 +220,23 @@ def number(value: float) -> str:
 
 
 def print_table(pairs: list[Pair]) -> None:
-    rows = [("what", "limit or peer", "lockstep", "ratio", "(min-max)", "")]
+    has_peers = any(pair.reference == "peer" for pair in pairs)
+    beside, ratio = ("limit or peer", "ratio") if has_peers else ("limit", "share")
+    rows = [["what", "lockstep", "p50", "p99", beside, ratio, "(min-max)", ""]]
     for pair in pairs:
         if pair.error or not pair.rates:
-            rows.append((pair.name, "", "", "", "", f"could not run: {pair.error}"))
+            rows.append([pair.name, *[""] * 6, f"could not run: {pair.error}"])
             continue
         ratios = pair.ratios
-        rows.append((
+        rows.append([
             pair.name,
-            with_prefix(statistics.median(pair.rates[pair.reference]), pair.unit),
             with_prefix(statistics.median(pair.rates["lockstep"]), pair.unit),
+            *map(pair.latency_text, PERCENTILES),
+            with_prefix(statistics.median(pair.rates[pair.reference]), pair.unit),
             number(statistics.median(ratios)),
             f"({number(min(ratios))}-{number(max(ratios))})",
             "",
-        ))
+        ])
     widths = [max(len(row[i]) for row in rows) for i in range(len(rows[0]) - 1)]
     for row in rows:
         left = row[0].ljust(widths[0])
@@ -245,6 +266,7 @@ def write_json(pairs: list[Pair], problems: list[str], path: str, settings: dict
                 "beside": pair.reference,
                 "unit": pair.unit,
                 "rates": pair.rates,
+                "latencies": pair.latencies,
                 "ratios": pair.ratios if pair.rates else [],
                 "ratio": statistics.median(pair.ratios) if pair.rates else None,
                 "error": pair.error,
@@ -306,19 +328,22 @@ def plot(pairs: list[Pair], out: str, subtitle: str) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("bin_dir", help="the directory that contains lockstep_bench")
+    parser.add_argument("part", nargs="?", choices=PARTS, help="measure only the main rows of this part")
     parser.add_argument("--quick", action="store_true", help="few rounds, in a third of the time")
     parser.add_argument("--filter", default="", metavar="REGEX", help="only pairs whose name it matches")
-    parser.add_argument("--rounds", type=int, help="how often each pair is measured (9; quick: 3)")
+    parser.add_argument("--rounds", type=int, help="how often each pair is measured (9; quick, or of a part: 3)")
     parser.add_argument("--list", action="store_true", help="print the pairs' names, and exit")
     parser.add_argument("--out", metavar="DIR", help="the directory for the report")
     given = parser.parse_args()
 
-    pairs, problems = find_pairs(given.bin_dir, given.filter)
+    pairs, problems = find_pairs(given.bin_dir, given.filter or PARTS.get(given.part, ""), given.part)
+    if not pairs and not problems:
+        parser.error("--filter matches no name")
     if given.list:
         for pair in pairs:
             print(pair.name)
         return 0
-    rounds = given.rounds or (3 if given.quick else 9)
+    rounds = given.rounds or (3 if given.quick or given.part else 9)
     out = given.out or os.path.join(os.path.abspath(given.bin_dir), os.pardir, "bench-report")
     out = os.path.normpath(out)
     scratch = os.path.join(out, "scratch")
@@ -343,7 +368,8 @@ def main() -> int:
                 f"{rounds} rounds")
     problems += [f"{pair.name}: {pair.error}" for pair in pairs if pair.error]
     write_json(pairs, problems, os.path.join(out, "report.json"), settings)
-    plot(pairs, out, subtitle)
+    if not given.part:
+        plot(pairs, out, subtitle)
     print(f"\n{subtitle}\nreport: {out}")
     for problem in problems:
         print("run.py: " + problem, file=sys.stderr)

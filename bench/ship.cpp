@@ -174,10 +174,8 @@ measurement ship_to_verifier(node& on, append_log& log, std::size_t times) {
 measurement ship_from_memory(std::size_t payload_bytes) {
   const temporary directory("ship-memory");
   node on;
-  log_options options;
-  options.sync = sync_policy::never;
   std::unique_ptr<append_log> log;
-  on.run(open_into(log, on.env, directory.path(), options));
+  on.run(open_into(log, on.env, directory.path(), without_sync()));
   payloads source(payload_bytes);
   on.run(append_records(*log, source, payload_bytes, tail_bytes() / log_format::record_bytes(payload_bytes)));
   const measurement result = ship_to_verifier(on, *log, shipped_bytes / tail_bytes());
@@ -187,9 +185,7 @@ measurement ship_from_memory(std::size_t payload_bytes) {
 
 // Ships sealed segments and a short tail, none of which the log holds in memory.
 std::string log_to_ship(const record_size& size) {
-  log_options options;
-  options.sync = sync_policy::never;
-  return log_fixture(std::string("to-ship-") + size.name, size.bytes, shipped_bytes, options);
+  return log_fixture(std::string("to-ship-") + size.name, size.bytes, shipped_bytes, without_sync());
 }
 
 measurement ship_sealed(const record_size& size) {
@@ -249,46 +245,81 @@ awaitable<void> follow(node& on, append_log& log, descriptor& from, const receiv
 
 awaitable<void> serve(catchup_source& source, channel& sending) { co_await source.serve(sending); }
 
-awaitable<void> serve_until_done(node& on, append_log& log, channel& sending, const receiver& receiving,
-                                 double& seconds) {
-  catchup_source source(on.env, log);
+// What a source measures while it serves its follower.
+struct serving {
+  append_log& log;
+  const catchup_source& source;
+  wait_list& acknowledged;
+  awaitable<void> caught_up;
+};
+using source_work = std::function<awaitable<measurement>(serving&)>;
+
+awaitable<void> serve_during(const source_work& work, node& on, append_log& log, channel& sending,
+                             const receiver& receiving, measurement& result) {
+  wait_list acknowledged(on.env.get_executor());
+  source_options options;
+  options.on_ack = [&acknowledged](const follower_status&) { acknowledged.notify_all(); };
+  catchup_source source(on.env, log, options);
+  serving now{log, source, acknowledged, receiving.wait_in(on)};
   task_group tasks(on.env.get_executor());
-  const stopwatch watch;
   tasks.spawn(serve(source, sending));
-  co_await receiving.wait_in(on);
-  seconds = watch.seconds();
+  result = co_await work(now);
   tasks.cancel();
   co_await tasks.join();
 }
 
-measurement ship_to_follower(const record_size& size) {
-  const std::string directory = log_to_ship(size);
+awaitable<measurement> time_catch_up(serving& now) {
+  const stopwatch watch;
+  co_await std::move(now.caught_up);
+  co_return measurement{watch.seconds(), 0, record_bytes_in(now.log)};
+}
+
+awaitable<measurement> time_single_records(serving& now, std::size_t payload_bytes) {
+  co_await std::move(now.caught_up);
+  payloads source(payload_bytes);
+  measurement result{0, live_records, 0};
+  const stopwatch all;
+  while (result.latencies.size() < live_records) {
+    const stopwatch one;
+    const index_t index = now.log.append(1, source.next()).index;
+    while (now.source.followers().front().acked.index < index) (void)co_await now.acknowledged.wait();
+    result.latencies.push_back(one.seconds());
+  }
+  result.seconds = all.seconds();
+  co_return result;
+}
+
+measurement with_follower(const std::string& directory, const source_work& work) {
   const temporary copy("ship-follower");
   auto [here, there] = tcp_pair();
   const receiver receiving([&](const receiver::reporter& reports) {
     here.reset();
     node alone;
-    log_options options;
-    options.sync = sync_policy::never;
     std::unique_ptr<append_log> log;
-    alone.run(open_into(log, alone.env, copy.path(), options));
+    alone.run(open_into(log, alone.env, copy.path(), without_sync()));
     alone.run(follow(alone, *log, there, reports));
   });
   there.reset();
   const pinned to_first(0);
   node on;
   std::unique_ptr<append_log> log;
-  on.run(open_into(log, on.env, directory, log_options()));
-  const std::uint64_t bytes = record_bytes_in(*log);
-  double seconds = 0;
+  on.run(open_into(log, on.env, directory, without_sync()));
+  measurement result;
   {
     channel sending(on.env, stream_of(on, here), options_of(1));
     on.run(shake_hands(sending));
     receiving.wait();
-    on.run(serve_until_done(on, *log, sending, receiving, seconds));
+    on.run(serve_during(work, on, *log, sending, receiving, result));
   }
   on.run(log->close());
-  return {seconds, 0, bytes};
+  return result;
+}
+
+measurement ship_to_follower(const record_size& size) { return with_follower(log_to_ship(size), time_catch_up); }
+
+measurement ship_live(std::size_t payload_bytes) {
+  const temporary directory("ship-live");
+  return with_follower(directory.path(), [=](serving& now) { return time_single_records(now, payload_bytes); });
 }
 
 // --- To a new member of a Raft group
@@ -396,6 +427,8 @@ measurement ship_to_new_member(const record_size& size) {
 const bool registered = [] {
   for (const record_size& size : record_sizes) {
     const std::string name = size.name;
+    add("ship/live/" + name + "/limit", 3, [size] { return ship_live_limit(size.bytes); });
+    add("ship/live/" + name + "/lockstep", 3, [size] { return ship_live(size.bytes); });
     add("ship/memory/" + name + "/limit", 3, [size] { return ship_memory_limit(size.bytes); });
     add("ship/memory/" + name + "/lockstep", 3, [size] { return ship_from_memory(size.bytes); });
     add("ship/sealed/" + name + "/limit", 3, [size] { return ship_file_limit(size, receiver_does::verify); });

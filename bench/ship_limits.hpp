@@ -116,4 +116,33 @@ inline measurement ship_file_limit(const record_size& size, receiver_does what) 
   return {time_transfer(send, receive), 0, bytes};
 }
 
+inline constexpr std::size_t live_records = 3'000;
+
+/// Writes and sends one record at a time. The receiver verifies it, writes it, and answers.
+inline measurement ship_live_limit(std::size_t payload_bytes) {
+  const temporary original("live-original"), copy("live-copy");
+  payloads source(payload_bytes);
+  std::vector<std::byte> bytes(log_format::record_bytes(payload_bytes));
+  const auto send = [&](int to) {
+    segment_files files(original.path());
+    for (position last; last.index < live_records;) {
+      if (last.index != 0) wait_for_answer(to);
+      last = encode_record(bytes.data(), last, source.next());
+      files.write(bytes);
+      write_all(to, as_chars(bytes.data()), bytes.size());
+    }
+  };
+  const auto receive = [&](int from) {
+    segment_files files(copy.path());
+    write_all(from, "r", 1);
+    record next;
+    for (position last; ::recv(from, bytes.data(), bytes.size(), MSG_WAITALL) > 0; last = next.position()) {
+      if (log_codec::decode_record(bytes, last, next) != log_codec::record_verdict::ok) return;
+      files.write(bytes);
+      write_all(from, "d", 1);
+    }
+  };
+  return {time_transfer(send, receive), live_records, 0};
+}
+
 }  // namespace lockstep::bench

@@ -29,6 +29,12 @@ inline std::size_t warm_up_records(std::size_t payload_bytes) {
 inline constexpr std::size_t chunk_bytes = 256 << 10;
 inline constexpr std::uint64_t shipped_bytes = std::uint64_t{256} << 20;
 
+inline log_options without_sync() {
+  log_options options;
+  options.sync = sync_policy::never;
+  return options;
+}
+
 inline const char* as_chars(const std::byte* bytes) { return reinterpret_cast<const char*>(bytes); }
 
 inline position encode_record(std::byte* to, const position& last, bytes_view payload) {
