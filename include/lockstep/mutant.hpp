@@ -87,7 +87,7 @@ struct mutant_choice {
   mutant active = mutant::none;
   std::uint64_t reached = 0;
 };
-LOCKSTEP_VISIBLE inline constinit thread_local mutant_choice chosen_mutant;
+LOCKSTEP_PROCESS_WIDE inline constinit thread_local mutant_choice chosen_mutant;
 }  // namespace detail
 
 /// Whether the calling thread runs with this bug. A hook calls it last in its condition, so that times_mutated() counts

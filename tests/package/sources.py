@@ -20,7 +20,7 @@ FOREIGN_MACROS = {
     "-std=gnu++20": "linux unix",
 }
 
-VISIBLE = "LOCKSTEP_VISIBLE"
+VISIBLE, SHARED = "LOCKSTEP_VISIBLE", "LOCKSTEP_PROCESS_WIDE"
 
 # Variables of which each shared library may have a copy, and why.
 PER_LIBRARY = {
@@ -62,8 +62,8 @@ def hidden_variables(file: str, code: str) -> Iterator[Fault]:
         is_constant = "constexpr" in words or ("const" in words and "*" not in words)
         has_identity = not is_constant or any(word in words for word in ["thread_local", *categories])
         if has_identity and (file, variable) not in PER_LIBRARY:
-            if VISIBLE not in enclosing_line(code, found.start(), found[1]):
-                yield found.start(), f"each shared library has its own `{variable}`: mark it or its function {VISIBLE}"
+            if not re.search(f"{VISIBLE}|{SHARED}", enclosing_line(code, found.start(), found[1])):
+                yield found.start(), f"each shared library has its own `{variable}`: mark it or its function {SHARED}"
 
 
 def hidden_types(code: str) -> Iterator[Fault]:

@@ -96,7 +96,7 @@ class category final : public error_category {
 }  // namespace detail
 
 /// The category of every error_code that was made from a lockstep::errc.
-LOCKSTEP_VISIBLE inline const error_category& lockstep_category() noexcept {
+LOCKSTEP_PROCESS_WIDE inline const error_category& lockstep_category() noexcept {
   static const detail::category instance;
   return instance;
 }

@@ -2,6 +2,8 @@
 // log briefly needs one for each new segment, and can then still write when connections have used up all others.
 #pragma once
 
+#include "lockstep/base/detail/linkage.hpp"
+
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -18,7 +20,7 @@ namespace lockstep::real::detail {
 /// The process's reserve. Every file of real::env is opened and closed through it. Thread safety: full.
 class descriptor_reserve {
  public:
-  LOCKSTEP_VISIBLE static descriptor_reserve& of_process() {
+  LOCKSTEP_PROCESS_WIDE static descriptor_reserve& of_process() {
     static auto* const instance = new descriptor_reserve;  // never destroyed: files may be closed after main()
     return *instance;
   }
@@ -81,6 +83,5 @@ class descriptor {
 }  // namespace lockstep::real::detail
 
 #ifndef LOCKSTEP_SEPARATE_COMPILATION
-#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/env/detail/disk_descriptors_impl.hpp"
 #endif

@@ -71,7 +71,8 @@ class encryption {
 namespace detail {
 /// Takes --tls-cert, --tls-key and --tls-ca out of a program's arguments. Set in programs that include
 /// lockstep/tls.hpp.
-LOCKSTEP_VISIBLE inline std::shared_ptr<encryption> (*take_encryption)(std::vector<std::string>& arguments) = nullptr;
+LOCKSTEP_PROCESS_WIDE inline std::shared_ptr<encryption> (*take_encryption)(std::vector<std::string>& arguments) =
+    nullptr;
 }  // namespace detail
 
 }  // namespace lockstep::real

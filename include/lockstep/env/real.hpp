@@ -124,7 +124,7 @@ class env {
   void check_thread() const noexcept;
   void remove_file(const std::string& path, content is, error_code& ec);
 
-  LOCKSTEP_VISIBLE static inline thread_local const char thread_mark = 0;
+  LOCKSTEP_PROCESS_WIDE static inline thread_local const char thread_mark = 0;
 
   asio::any_io_executor executor_;
   mutable std::atomic<const void*> checked_thread_ = nullptr;  // its thread_mark; `this`: no check is left to make

@@ -80,7 +80,7 @@ class crash_category final : public error_category {
 }  // namespace detail
 
 /// The error of every operation after a crash. No real file reports it.
-LOCKSTEP_VISIBLE inline error_code crashed_error() {
+LOCKSTEP_PROCESS_WIDE inline error_code crashed_error() {
   static const detail::crash_category category;
   return {1, category};
 }

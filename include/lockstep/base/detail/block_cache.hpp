@@ -74,7 +74,7 @@ class block_cache {
   static constexpr std::size_t list_of(std::size_t bytes) noexcept { return (bytes - 1) / step_bytes; }
   static constexpr std::size_t rounded(std::size_t bytes) noexcept { return (list_of(bytes) + 1) * step_bytes; }
 
-  LOCKSTEP_VISIBLE static lists& of_thread() noexcept {
+  LOCKSTEP_PROCESS_WIDE static lists& of_thread() noexcept {
     static thread_local lists own{};
     return own;
   }

@@ -10,6 +10,8 @@
 // A coroutine marked with it uses named function objects: for a lambda in its frame, g++ warns (-Wsubobject-linkage).
 #pragma once
 
+#include "lockstep/version.hpp"
+
 #ifdef LOCKSTEP_SEPARATE_COMPILATION
 #define LOCKSTEP_DECL
 #else
@@ -22,7 +24,17 @@
 #define LOCKSTEP_SEQUENCER_DECL inline
 #endif
 
-// Marks what must exist once in a process, where -fvisibility=hidden would give each shared library a copy: a variable,
-// or a type that is caught or compared at run time. For a static variable in a function it marks the function, which
-// must be inline.
+// With -fvisibility=hidden, each shared library would have its own copy of what must exist once in a process.
+// LOCKSTEP_VISIBLE marks a type that is caught or compared at run time. LOCKSTEP_PROCESS_WIDE marks a variable, or an
+// inline function with a static variable. g++ shares variables even between unrelated plugins, so their symbols name
+// the version and the Asio.
+#ifdef LOCKSTEP_USE_BOOST_ASIO
+#define LOCKSTEP_VISIBLE __attribute__((visibility("default"), abi_tag("boost")))
+#define LOCKSTEP_PROCESS_WIDE LOCKSTEP_DETAIL_SHARED("boost_", LOCKSTEP_VERSION_MAJOR, LOCKSTEP_VERSION_MINOR)
+#else
 #define LOCKSTEP_VISIBLE __attribute__((visibility("default")))
+#define LOCKSTEP_PROCESS_WIDE LOCKSTEP_DETAIL_SHARED("asio_", LOCKSTEP_VERSION_MAJOR, LOCKSTEP_VERSION_MINOR)
+#endif
+#define LOCKSTEP_DETAIL_SHARED(asio, major, minor) LOCKSTEP_DETAIL_TAGGED(asio, major, minor)
+#define LOCKSTEP_DETAIL_TAGGED(asio, major, minor) \
+  __attribute__((visibility("default"), abi_tag(asio #major "_" #minor)))

@@ -79,7 +79,7 @@ class page_set {
 };
 
 /// Returns a number that is unique within this process.
-LOCKSTEP_VISIBLE inline std::uint64_t unique_number() noexcept {
+LOCKSTEP_PROCESS_WIDE inline std::uint64_t unique_number() noexcept {
   constexpr std::uint64_t block = std::uint64_t{1} << 20;  // threads share only the numbers of blocks
   static std::atomic<std::uint64_t> blocks{0};
   thread_local std::uint64_t last = 0;

@@ -10,7 +10,7 @@ class world;
 namespace detail {
 
 /// The world that runs on this thread now; null outside of a simulated run.
-LOCKSTEP_VISIBLE inline constinit thread_local const world* running_world = nullptr;
+LOCKSTEP_PROCESS_WIDE inline constinit thread_local const world* running_world = nullptr;
 
 class run_scope {
  public:

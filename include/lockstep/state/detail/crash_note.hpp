@@ -47,7 +47,7 @@ class crash_note {
     (void)::raise(number);
   }
 
-  LOCKSTEP_VISIBLE static inline thread_local volatile index_t applying = 0;
+  LOCKSTEP_PROCESS_WIDE static inline thread_local volatile index_t applying = 0;
 };
 
 }  // namespace lockstep::replicated::detail

@@ -29,7 +29,7 @@ class refused_certificate final : public error_category {
   [[nodiscard]] std::string message(int reason) const override {
     return std::string("its certificate is refused: ") + ::X509_verify_cert_error_string(reason);
   }
-  LOCKSTEP_VISIBLE static error_code because_of(long reason) noexcept {
+  LOCKSTEP_PROCESS_WIDE static error_code because_of(long reason) noexcept {
     static const refused_certificate all;
     return {static_cast<int>(reason), all};
   }
