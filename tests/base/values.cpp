@@ -241,6 +241,22 @@ TEST(values, a_request_has_at_most_1000_levels) {
   EXPECT_FALSE(is_request<tree>(chain_bytes(100'000)));
 }
 
+struct page {
+  std::vector<page> children;
+  std::array<std::uint64_t, 2048> words{};
+};
+
+TEST(values, large_elements_count_as_several_levels) {
+  EXPECT_TRUE(is_request<page>(chain_bytes(100)));
+  EXPECT_FALSE(is_request<page>(chain_bytes(1000)));
+}
+
+TEST(values, an_array_may_be_long) {
+  page sent;
+  sent.words.back() = 7;
+  EXPECT_EQ(value_of<page>(bytes_of(sent)).value().words, sent.words);
+}
+
 TEST(values, a_stored_value_may_be_deeper_than_a_request) {
   EXPECT_EQ(bytes_of(value_of<tree>(chain_bytes(2001)).value()), chain_bytes(2001));
 }

@@ -23,6 +23,7 @@
 #include "lockstep/base/detail/lost_settings.hpp"
 #include "lockstep/base/fields.hpp"
 
+#include <algorithm>
 #include <array>
 #include <bit>
 #include <chrono>
@@ -141,6 +142,10 @@ concept has_tuple_size = requires {
 template <class T>
 concept value_tuple = has_tuple_size<T> &&(std::tuple_size<T>::value == 0 || requires(T tuple) { std::get<0>(tuple); });
 
+/// Is walked by a loop, since clang refuses a fold over more than 256 elements.
+template <class T>
+concept value_array = std::same_as<T, std::array<typename T::value_type, std::tuple_size<T>::value>>;
+
 template <class T>
 concept value_struct = std::is_aggregate_v<T> && std::is_class_v<T> && !has_tuple_size<T> && !more_than_elements<T>;
 
@@ -173,6 +178,9 @@ enum class value_depth { outermost, nested };
 /// Bounds the stack that a request takes. A type can contain itself only through a container or a conversion, so only
 /// these count.
 inline constexpr std::size_t request_levels = 1000;
+/// The reader builds each element on the stack, so a large one counts as several levels.
+template <class T>
+inline constexpr std::size_t levels_for = 1 + std::min<std::size_t>(sizeof(T) / 2048, request_levels / 5);
 /// For a program's own values, which may be stored already.
 inline constexpr std::size_t any_levels = ~std::size_t{0};
 
@@ -246,6 +254,8 @@ class value_writer {
     } else if constexpr (value_container<T> && !value_hash_table<T>) {
       write(static_cast<std::uint32_t>(value.size()));
       for (const typename T::value_type& each : value) write(each);
+    } else if constexpr (value_array<T>) {
+      for (const auto& each : value) write(each);
     } else if constexpr (value_tuple<T>) {
       std::apply([this](const auto&... each) { (this->write(each), ...); }, value);
     } else if constexpr (value_aggregate<T> && Depth == value_depth::outermost) {
@@ -294,7 +304,7 @@ class value_reader {
   /// Reads one more element of a container.
   template <class T>
   void read_next_of(T& container) {
-    if constexpr (ring_buffer<T> || has_stateful_order<T>) warn_of_lost_settings<T>();
+    if constexpr (ring_buffer<T> || has_stateful_order<T> || may_lose_fields<T>) warn_of_lost_settings<T>();
     if constexpr (fillable<T>) {
       sound_ = sound_ && from_.left() != 0 && detail::can_grow(container);
       if (sound_) read_element(container);
@@ -308,9 +318,9 @@ class value_reader {
   template <class T, value_depth Depth = value_depth::nested, class Use>
   void read_new(Use use) {
     if constexpr (value_converted<T>) {
-      if (!descend()) return;
+      if (!descend(levels_for<converted_to<T>>)) return;
       read_new<converted_to<T>, Depth>([&](converted_to<T>&& stored) {
-        ascend();  // before `use`, which reads the value of a map's key
+        ascend(levels_for<converted_to<T>>);  // before `use`, which reads the value of a map's key
         try {
           use(T(value_as<T>::from(std::move(stored))));
         } catch (const std::invalid_argument& error) {
@@ -358,6 +368,8 @@ class value_reader {
       read_variant(value, std::make_index_sequence<std::variant_size_v<T>>());
     } else if constexpr (value_container<T> && !(value_hash_table<T> && value_map<T>)) {
       read_container(value);
+    } else if constexpr (value_array<T>) {
+      for (auto& each : value) read(each);
     } else if constexpr (value_tuple<T>) {
       std::apply([this](auto&... each) { (this->read(each), ...); }, value);
     } else if constexpr (value_aggregate<T> && Depth == value_depth::outermost) {
@@ -376,12 +388,12 @@ class value_reader {
     if (refusal_) *refusal_ = why;
     sound_ = false;
   }
-  bool descend() {
-    if (good() && levels_left_ == 0) refuse("the value is nested too deeply");
-    if (good()) --levels_left_;
+  bool descend(std::size_t levels) {
+    if (good() && levels_left_ < levels) refuse("the value is nested too deeply");
+    if (good()) levels_left_ -= levels;
     return good();
   }
-  void ascend() noexcept { ++levels_left_; }
+  void ascend(std::size_t levels) noexcept { levels_left_ += levels; }
 
   /// Fields beyond the end of the input keep their values.
   template <class T>
@@ -406,12 +418,12 @@ class value_reader {
   template <class T>
   void read_container(T& value) {
     value.clear();
-    if (!descend()) return;
+    if (!descend(levels_for<typename T::value_type>)) return;
     for (auto left = from_.number<std::uint32_t>(); left != 0 && good(); --left) {
       // The end of the input stops the loop, so a wrong count cannot exhaust memory.
       read_next_of(value);
     }
-    ascend();
+    ascend(levels_for<typename T::value_type>);
   }
 
   template <class T>

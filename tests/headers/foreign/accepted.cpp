@@ -30,6 +30,10 @@ void expect_like(const Standard& value) {
 }
 
 struct renamed : numbers {};
+struct deletable : numbers {
+  virtual ~deletable() = default;
+};
+struct alignas(64) aligned : numbers {};
 struct summed : numbers {  // keeps its own field right
   int sum = 0;
   void clear() { *this = {}; }
@@ -39,6 +43,8 @@ struct summed : numbers {  // keeps its own field right
 TEST(foreign_containers, are_encoded_as_standard_ones) {
   const numbers three{3, 1, 2};
   expect_like<renamed>(three);
+  expect_like<deletable>(three);
+  expect_like<aligned>(three);
   expect_like<summed>(three);
   expect_like<absl::InlinedVector<int, 2>>(three);
   expect_like<boost::container::small_vector<int, 8>>(three);

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs accepted.cpp. Its ring buffer and its comparator must each cause a warning, also from a system header.
+# Runs accepted.cpp. Its ring buffer, its comparator and `summed` must each cause a warning, also from a system header.
 #
 #   accepted.sh COMPILER [FLAG...]
 set -euo pipefail
@@ -10,4 +10,4 @@ boost=$("$here/../support/boost_headers.sh")
 use_compiler "$@" -std=c++20 -isystem "$boost" -isystem "$include"
 said=$("${compile[@]}" "$(dirname "$0")/accepted.cpp" -o "$scratch/accepted" -lgtest -lgtest_main 2>&1) || fail "$said"
 "$scratch/accepted"
-[ "$(grep -c 'warning: .*is not encoded' <<<"$said")" = 2 ] || fail "not two warnings: $said"
+[ "$(grep -c 'warning: .*is not encoded' <<<"$said")" = 3 ] || fail "not three warnings: $said"

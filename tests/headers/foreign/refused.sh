@@ -17,6 +17,7 @@ nlohmann::json|basic_json|a document
 std::map<int, std::vector<std::optional<std::variant<int, nlohmann::ordered_json>>>>|ordered_map|a document
 boost::property_tree::ptree|basic_ptree|a document
 Json::Value|Json::Value|value_as
+own_json|own_json|a document
 YAML::Node|YAML::Node|value_as
 google::protobuf::Duration|Duration|value_as
 google::protobuf::RepeatedField<int>|RepeatedField|value_as
@@ -38,6 +39,7 @@ unit() {
     jsoncpp/json/value.h nlohmann/json.hpp yaml-cpp/yaml.h
   cat <<'END'
 template <class Base> class labelled : public Base { std::string label_; };
+struct own_json : nlohmann::json {};
 struct unfillable : std::vector<int> { void insert(); };
 template <class T> struct sent { int before; T field; int after; };
 template <class T> void use() {

@@ -23,6 +23,8 @@ Owner owner_of(Function Owner::*);
 template <class T>
 using clear_owner = decltype(detail::owner_of(&T::clear));
 template <class T>
+using size_owner = decltype(detail::owner_of(&T::size));
+template <class T>
 using swap_owner = decltype(detail::owner_of(&T::swap));
 
 template <class T>
@@ -31,19 +33,30 @@ concept is_own_element =
 
 /// A node of a document, such as nlohmann::json or a property tree. Its elements are its children, and lack its value.
 template <class T>
-concept document_node = is_own_element<clear_owner<T>> && !(std::is_aggregate_v<T> && count_fields<T>() == 1);
+concept document_node = is_own_element<clear_owner<T>> &&
+    !(std::same_as<clear_owner<T>, T> && std::is_aggregate_v<T> && count_fields<T>() == 1);
 
+/// Virtual functions and a wider alignment take room too.
 template <class T, class Base>
-concept is_larger_than = (sizeof(T) > sizeof(Base));
+concept adds_fields = sizeof(T) >= sizeof(Base) +
+                                       (std::is_polymorphic_v<T> && !std::is_polymorphic_v<Base> ? sizeof(void*) : 0) +
+                                       alignof(T);
 
 /// A small vector is larger than its base too, but the rest is storage, which its own swap() exchanges.
 template <class T>
 concept swaps_whole = sizeof(swap_owner<T>) == sizeof(T);
 
+template <class T, class Base>
+concept extends = adds_fields<T, Base> && !swaps_whole<T> && container_like<Base> && !std::is_empty_v<Base> &&
+                  std::is_default_constructible_v<Base>;
+
 /// Derives from a complete container, and adds fields that neither clear() nor swap() knows.
 template <class T>
-concept extended_container = is_larger_than<T, clear_owner<T>> && !swaps_whole<T> && container_like<clear_owner<T>> &&
-                             !std::is_empty_v<clear_owner<T>> && std::is_default_constructible_v<clear_owner<T>>;
+concept extended_container = extends<T, clear_owner<T>>;
+
+/// With its own clear(), such a class may compute the fields from its elements.
+template <class T>
+concept may_lose_fields = extends<T, size_owner<T>>;
 
 template <class T>
 concept more_than_elements = container_like<T> &&(document_node<T> || extended_container<T>);
@@ -107,8 +120,8 @@ template <class T>
 bool can_grow([[maybe_unused]] const T& container) {
   if constexpr (has_stateful_order<T> && requires { container.key_comp() == nullptr; }) {
     return container.key_comp() != nullptr;
-  } else if constexpr (requires { container.max_size(); }) {
-    return static_cast<std::size_t>(container.size()) < static_cast<std::size_t>(container.max_size());
+  } else if constexpr (requires { container.max_size() == container.capacity(); }) {
+    return container.size() < container.capacity() || container.capacity() != container.max_size();
   } else {
     return true;
   }

@@ -4,7 +4,8 @@
 
 #include "lockstep/base/language.hpp"
 
-#define LOCKSTEP_DETAIL_TEXT "a ring's capacity or a comparator's state is not encoded: specialize lockstep::value_as"
+#define LOCKSTEP_DETAIL_TEXT \
+  "a container's capacity, comparator or own field is not encoded: specialize lockstep::value_as"
 
 namespace lockstep::detail {
 
