@@ -40,7 +40,7 @@ TEST(service_admission, a_request_has_at_most_1000_levels) {
   for (int levels = 1; levels < 1000; ++levels) leaf = &leaf->children.emplace_back();
   EXPECT_EQ(why_refused(0, root), "");
   leaf->children.emplace_back();
-  EXPECT_THAT(why_refused(0, root), testing::HasSubstr("is not a valid"));
+  EXPECT_THAT(why_refused(0, root), testing::HasSubstr("nested too deeply"));
 }
 
 TEST(service_admission, any_exception_of_a_conversion_refuses_the_request) {

@@ -63,7 +63,7 @@ class typed_machine : public service_rules {
     } catch (const std::exception& error) {
       throw apply_failed(next.at.index, own().title_of(service_part::apply, next.payload) + " threw: " + error.what());
     }
-    if (migrates<State> && !is_known && can_decode(next.payload)) {
+    if (migrates<State> && !is_known && can_decode(next.payload, nullptr)) {
       throw apply_failed(next.at.index, "the state's previous type has no apply() for " +
                                             own().title_of(service_part::apply, next.payload));
     }
@@ -353,13 +353,13 @@ class typed_machine : public service_rules {
     return lockstep::detail::read_within<typename listed<Entry>::type>(asked.subspan(1), levels);
   }
   template <class Entry>
-  static bool is_command(bytes_view asked) {
+  static bool is_command(bytes_view asked, [[maybe_unused]] std::string* refusal) {
     using request_type = typename listed<Entry>::type;
     if constexpr (!applies<State, request_type>) {
       return false;
     } else {
       if (asked.empty() || asked.front() != std::byte{list::template number_of_entry<Entry>}) return false;
-      lockstep::detail::value_reader reader(asked.subspan(1), nullptr, lockstep::detail::request_levels);
+      lockstep::detail::value_reader reader(asked.subspan(1), refusal, lockstep::detail::request_levels);
       if constexpr (is_made_of_fields<request_type>) {  // without copying its strings
         request_type unused{};
         for_each_field(unused, [&reader]<class Field>(Field& field, std::size_t) {
@@ -372,8 +372,9 @@ class typed_machine : public service_rules {
       return reader.complete();
     }
   }
-  [[nodiscard]] bool can_decode([[maybe_unused]] bytes_view command) const override {
-    return (is_command<Entries>(command) || ...);
+  [[nodiscard]] bool can_decode([[maybe_unused]] bytes_view command,
+                                [[maybe_unused]] std::string* refusal) const override {
+    return (is_command<Entries>(command, refusal) || ...);
   }
 
   template <class Answer>

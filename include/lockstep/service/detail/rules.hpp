@@ -62,7 +62,7 @@ class service_rules {
   service_rules(service_shape own, std::vector<std::uint8_t> retired, service_past past);
   virtual ~service_rules();
 
-  [[nodiscard]] virtual bool can_decode(bytes_view command) const = 0;
+  [[nodiscard]] virtual bool can_decode(bytes_view command, std::string* refusal) const = 0;
   [[nodiscard]] bool runs_timers() const noexcept { return runs_timers_; }
   /// Whether the group's state still has the previous type.
   [[nodiscard]] bool is_before_migration() const noexcept {

@@ -113,7 +113,9 @@ LOCKSTEP_DECL void service_rules::retire_in(service_shape& allowed) const {
 LOCKSTEP_DECL std::string service_rules::why_refused(bytes_view command, const service_shape& allowed,
                                                      bool is_all) const {
   try {
-    if (!can_decode(command)) return why_unknown(command, own_) + " on the leader";
+    if (std::string why; !can_decode(command, &why)) {
+      return why_unknown(command, own_) + " on the leader" + (why.empty() ? "" : ": " + why);
+    }
   } catch (const std::exception& error) {  // of a parser in a value_as::from()
     return own_.title_of(service_part::apply, command) + " cannot be decoded on the leader: " + error.what();
   }
