@@ -8,7 +8,7 @@
 // ones, and the linker keeps an arbitrary one of each (ODR).
 #pragma once
 
-#include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/detail/process_wide.hpp"
 #include "lockstep/base/invariants.hpp"
 #include "lockstep/mutant/detail/batches.hpp"
 #include "lockstep/mutant/detail/client.hpp"

@@ -24,6 +24,7 @@ static_assert(BOOST_VERSION >= 108100, "lockstep needs Boost 1.81 or newer");
 #define LOCKSTEP_ASIO(path) <boost/path>  // NOLINT(bugprone-macro-parentheses)
 // clang-format on
 #define LOCKSTEP_DETAIL_ASIO(macro) BOOST_ASIO_##macro
+#define LOCKSTEP_DETAIL_FLAVOR_TAG "boost_"
 #define LOCKSTEP_DETAIL_FLAVOR uses_boost_asio
 #define LOCKSTEP_DETAIL_FLAVOR_SECTION ".tbss.lockstep_flavor,\"awT?\",%nobits"
 
@@ -40,6 +41,7 @@ namespace error_library = boost::system;
 
 #define LOCKSTEP_ASIO(path) <path>  // NOLINT(bugprone-macro-parentheses)
 #define LOCKSTEP_DETAIL_ASIO(macro) ASIO_##macro
+#define LOCKSTEP_DETAIL_FLAVOR_TAG "asio_"
 #define LOCKSTEP_DETAIL_FLAVOR uses_standalone_asio
 #define LOCKSTEP_DETAIL_FLAVOR_SECTION ".bss.lockstep_flavor,\"aw?\",%nobits"
 

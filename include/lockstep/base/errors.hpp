@@ -4,6 +4,7 @@
 
 #include "lockstep/base/asio_flavor.hpp"
 #include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/detail/process_wide.hpp"
 
 #include <cerrno>
 #include <concepts>

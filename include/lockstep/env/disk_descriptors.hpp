@@ -2,7 +2,7 @@
 // log briefly needs one for each new segment, and can then still write when connections have used up all others.
 #pragma once
 
-#include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/detail/process_wide.hpp"
 
 #include <fcntl.h>
 #include <unistd.h>

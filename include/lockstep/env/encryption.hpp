@@ -2,7 +2,7 @@
 #pragma once
 
 #include "lockstep/base/asio_flavor.hpp"
-#include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/detail/process_wide.hpp"
 #include "lockstep/base/ids.hpp"
 
 #include LOCKSTEP_ASIO(asio/basic_stream_socket.hpp)

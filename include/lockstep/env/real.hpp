@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/base/detail/os/process.hpp"
+#include "lockstep/base/detail/process_wide.hpp"
 #include "lockstep/base/errors.hpp"
 #include "lockstep/base/random.hpp"
 #include "lockstep/env/descriptors.hpp"

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "lockstep/base/asio_flavor.hpp"
-#include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/detail/process_wide.hpp"
 
 #include <array>
 #include <cerrno>

@@ -4,8 +4,8 @@
 // again for the next batch. malloc's own cache of 7 blocks for each size is too small for that, and so is Asio's.
 #pragma once
 
-#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/base/detail/os/process.hpp"
+#include "lockstep/base/detail/process_wide.hpp"
 
 #include <cstddef>
 #include <new>

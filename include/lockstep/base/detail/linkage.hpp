@@ -10,8 +10,6 @@
 // A coroutine marked with it uses named function objects: for a lambda in its frame, g++ warns (-Wsubobject-linkage).
 #pragma once
 
-#include "lockstep/version.hpp"
-
 #ifdef LOCKSTEP_SEPARATE_COMPILATION
 #define LOCKSTEP_DECL
 #else
@@ -24,17 +22,6 @@
 #define LOCKSTEP_SEQUENCER_DECL inline
 #endif
 
-// With -fvisibility=hidden, each shared library would have its own copy of what must exist once in a process.
-// LOCKSTEP_VISIBLE marks a type that is caught or compared at run time. LOCKSTEP_PROCESS_WIDE marks a variable, or an
-// inline function with a static variable. g++ shares variables even between unrelated plugins, so their symbols name
-// the version and the Asio.
-#ifdef LOCKSTEP_USE_BOOST_ASIO
-#define LOCKSTEP_VISIBLE __attribute__((visibility("default"), abi_tag("boost")))
-#define LOCKSTEP_PROCESS_WIDE LOCKSTEP_DETAIL_SHARED("boost_", LOCKSTEP_VERSION_MAJOR, LOCKSTEP_VERSION_MINOR)
-#else
+// Marks a type that is caught or compared at run time. With -fvisibility=hidden, each shared library would have its
+// own.
 #define LOCKSTEP_VISIBLE __attribute__((visibility("default")))
-#define LOCKSTEP_PROCESS_WIDE LOCKSTEP_DETAIL_SHARED("asio_", LOCKSTEP_VERSION_MAJOR, LOCKSTEP_VERSION_MINOR)
-#endif
-#define LOCKSTEP_DETAIL_SHARED(asio, major, minor) LOCKSTEP_DETAIL_TAGGED(asio, major, minor)
-#define LOCKSTEP_DETAIL_TAGGED(asio, major, minor) \
-  __attribute__((visibility("default"), abi_tag(asio #major "_" #minor)))

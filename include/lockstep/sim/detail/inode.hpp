@@ -9,7 +9,7 @@
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
-#include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/detail/process_wide.hpp"
 #include "lockstep/sim/detail/disk_region.hpp"
 #include "lockstep/sim/disk_faults.hpp"
 #include "lockstep/sim/random.hpp"

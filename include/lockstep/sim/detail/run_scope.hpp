@@ -1,7 +1,7 @@
 // run_scope: marks a thread as being inside a simulated run. See sim/guard.hpp.
 #pragma once
 
-#include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/detail/process_wide.hpp"
 
 namespace lockstep::sim {
 

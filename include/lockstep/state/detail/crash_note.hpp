@@ -2,7 +2,7 @@
 // start, and an operator needs the index for member_options::rejected_records.
 #pragma once
 
-#include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/detail/process_wide.hpp"
 #include "lockstep/base/detail/replicated.hpp"
 #include "lockstep/base/ids.hpp"
 

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "lockstep/async/asio_compat.hpp"
-#include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/detail/process_wide.hpp"
 #include "lockstep/env/encryption.hpp"
 #include "lockstep/tls/detail/x509.hpp"
 
