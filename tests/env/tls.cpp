@@ -1,6 +1,9 @@
 #include "lockstep/tls.hpp"
 
+#include "lockstep/catchup/mend.hpp"
+#include "lockstep/mux/multiplexer.hpp"
 #include "lockstep/rpc/client.hpp"
+#include "lockstep/rpc/mesh.hpp"
 #include "lockstep/rpc/server.hpp"
 
 #include "authority.hpp"
@@ -358,6 +361,63 @@ TEST_F(tls_test, a_server_that_does_not_shake_hands_is_given_up) {
   auto connecting = test::start(io, client.connect(silent.local_address(), 200ms));
   ASSERT_TRUE(test::run_until(io, [&] { return connecting.done(); }));
   EXPECT_EQ(connecting.error(), errc::timed_out);
+}
+
+struct tls_busy_member : tls_test {
+  tls_busy_member() { patient.handshake_timeout = 1h; }
+
+  /// Answers the first connection only when a later one has used up its connect_timeout.
+  error_code shake_hands_late() {
+    real::stream first = test::run(io, busy.accept());
+    EXPECT_EQ(test::error_of([&] { (void)test::run(io, node.connect(where, connect_timeout)); }), errc::timed_out);
+    return test::error_of([&] { test::run(io, first.shake_hands()); });
+  }
+
+  mesh_options for_mesh() const {
+    mesh_options made;
+    made.id = 1;
+    made.channel = patient;
+    made.connect_timeout = connect_timeout;
+    return made;
+  }
+
+  static constexpr duration connect_timeout = 200ms;
+  channel_options patient;
+  error_code not_listening;
+  real::acceptor busy = node.listen(address("127.0.0.1", 0), not_listening);
+  address where = busy.local_address();
+};
+
+TEST_F(tls_busy_member, a_mesh_waits_for_its_handshake) {
+  mesh dialling(node, for_mesh());
+  dialling.set_members({{2, where}});
+  EXPECT_EQ(shake_hands_late(), error_code());
+  test::run(io, dialling.close());
+}
+
+TEST_F(tls_busy_member, a_mesh_closes_without_waiting_for_it) {
+  mesh dialling(node, for_mesh());
+  dialling.set_members({{2, where}});
+  real::stream silent = test::run(io, busy.accept());
+  ASSERT_TRUE(test::run_until(io, [&] { return silent.lowest_layer().available() > 0; }));
+  EXPECT_NO_THROW(test::run(io, dialling.close()));
+}
+
+TEST_F(tls_busy_member, a_multiplexer_waits_for_its_handshake) {
+  mux::multiplexer_options options;
+  options.channel = patient;
+  options.connect_timeout = connect_timeout;
+  const auto inbox = std::make_shared<detail::mailbox<mux::wire_event>>(io.get_executor(), [](mux::wire_event&) {});
+  mux::basic_multiplexer<real::env> dialling(node, options, {inbox});
+  dialling.set_machine(2, where);
+  EXPECT_EQ(shake_hands_late(), error_code());
+  test::run(io, dialling.close());
+}
+
+TEST_F(tls_busy_member, dial_channel_waits_for_its_handshake) {
+  const auto dialling = test::start(io, dial_channel(node, where, patient, connect_timeout));
+  EXPECT_EQ(shake_hands_late(), error_code());
+  ASSERT_TRUE(test::run_until(io, [&] { return dialling.done(); }));
 }
 
 TEST_F(tls_test, a_file_that_cannot_be_used_is_named) {

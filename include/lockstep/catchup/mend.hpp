@@ -3,6 +3,7 @@
 
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/catchup/detail/copy_exchange.hpp"
+#include "lockstep/frame/detail/connect.hpp"
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/rpc/server.hpp"
 
@@ -53,7 +54,7 @@ struct mend_options {
 template <environment Env>
 awaitable<std::unique_ptr<basic_channel<Env>>> dial_channel(Env& env, address endpoint, channel_options hello,
                                                             duration connect_timeout) {
-  auto stream = co_await env.connect(endpoint, connect_timeout);
+  auto stream = co_await lockstep::detail::connect_patiently(env, endpoint, connect_timeout, hello);
   auto over = std::make_unique<basic_channel<Env>>(env, std::move(stream), std::move(hello));
   (void)co_await over->handshake();
   co_return over;

@@ -80,7 +80,11 @@ class env {
 
   /// Tries the addresses of a name in turn. Each gets its share of the timeout, at least 250 ms.
   /// With encryption, it also completes the TLS handshake, for which the timeout starts anew.
-  awaitable<stream> connect(address destination, duration timeout);
+  awaitable<stream> connect(address destination, duration timeout) {
+    return connect(std::move(destination), timeout, timeout);
+  }
+  /// The same, with a separate timeout for the TLS handshake.
+  awaitable<stream> connect(address destination, duration timeout, duration handshake_timeout);
 
   /// Binds `endpoint` and starts listening. With port 0, acceptor::local_address() gives the chosen port.
   acceptor listen(const address& endpoint, error_code& ec);

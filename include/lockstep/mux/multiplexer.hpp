@@ -5,6 +5,7 @@
 #include "lockstep/async/gate.hpp"
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/frame/channel.hpp"
+#include "lockstep/frame/detail/connect.hpp"
 #include "lockstep/mux/lane.hpp"
 #include "lockstep/rpc/backoff.hpp"
 
@@ -165,7 +166,8 @@ awaitable<void> basic_multiplexer<Env>::dial(node_id id) {
   while (other.where && !connections_.is_closed()) {
     const time_point begun = env_.now();
     try {
-      auto stream = co_await env_.connect(*other.where, options_.connect_timeout);
+      auto stream =
+          co_await lockstep::detail::connect_patiently(env_, *other.where, options_.connect_timeout, options_.channel);
       channel_options dialling = options_.channel;
       dialling.expected_node = id;
       basic_channel<Env> over(env_, std::move(stream), std::move(dialling));

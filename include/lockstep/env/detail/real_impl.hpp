@@ -205,7 +205,7 @@ inline void rotate_if_too_many(std::vector<stream_endpoint>& candidates, duratio
 
 }  // namespace detail
 
-LOCKSTEP_DECL awaitable<env::stream> env::connect(address destination, duration timeout) {
+LOCKSTEP_DECL awaitable<env::stream> env::connect(address destination, duration timeout, duration handshake_timeout) {
   const auto attempt = std::make_shared<detail::connecting>(executor_);
   const detail::stop_on_exit stop(attempt);
   const time_point deadline = saturating_add(now(), timeout);
@@ -238,7 +238,7 @@ LOCKSTEP_DECL awaitable<env::stream> env::connect(address destination, duration 
   connected.encrypt(*encryption_, encryption::side::client);
   // The peer has answered, so the time starts anew. At its end, closing the socket aborts the handshake.
   attempt->encrypted = connected.encrypted();
-  detail::connecting::expire_at(attempt, saturating_add(now(), timeout));
+  detail::connecting::expire_at(attempt, saturating_add(now(), handshake_timeout));
   std::exception_ptr failure;
   try {
     co_await connected.shake_hands();

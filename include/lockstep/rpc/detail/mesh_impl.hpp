@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/flow/detail/stall.hpp"
+#include "lockstep/frame/detail/connect.hpp"
 #include "lockstep/rpc/mesh.hpp"
 
 namespace lockstep {
@@ -118,7 +119,7 @@ awaitable<void> basic_mesh<Env>::keep_connected(route& to) {
 template <environment Env>
 awaitable<void> basic_mesh<Env>::connect(route& to, std::string& refused) {
   const time_point began = env_.now();
-  typename Env::stream stream = co_await env_.connect(to.where, options_.connect_timeout);
+  auto stream = co_await detail::connect_patiently(env_, to.where, options_.connect_timeout, options_.channel);
   to.round_trip = std::min(to.round_trip, env_.now() - began);
   const duration for_stalls = detail::time_for_stalls(to.round_trip, options_.silence_limit);
   channel_options dialling = hello();

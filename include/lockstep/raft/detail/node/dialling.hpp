@@ -1,6 +1,7 @@
 // node_links: dials the other members, and finds out which node is at an address.
 #pragma once
 
+#include "lockstep/frame/detail/connect.hpp"
 #include "lockstep/raft/detail/node/links.hpp"
 #include "lockstep/rpc/backoff.hpp"
 
@@ -104,7 +105,9 @@ awaitable<std::unique_ptr<any_channel>> node_links<Env>::connect_at(node_id id, 
   const std::optional<address> where = address::parse(at);
   if (!where) throw system_error(errc::malformed, "the address of node " + std::to_string(id));
   const time_point began = node_.env().now();
-  auto stream = co_await node_.env().connect(*where, node_.options().connect_timeout);
+  const node_options& options = node_.options();
+  auto stream =
+      co_await lockstep::detail::connect_patiently(node_.env(), *where, options.connect_timeout, options.channel);
   std::optional<duration>& round_trip = remote_of(id).round_trip;
   round_trip = std::min(round_trip.value_or(duration::max()), node_.env().now() - began);
   basic_channel<Env> over(node_.env(), std::move(stream), hello_to(id));
