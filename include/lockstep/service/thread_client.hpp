@@ -13,10 +13,13 @@
 #include <concepts>
 #include <exception>
 #include <future>
+#include <memory>
 #include <optional>
 #include <string>
 #include <type_traits>
 #include <utility>
+
+#include <unistd.h>
 
 namespace lockstep::replicated {
 
@@ -33,6 +36,8 @@ namespace lockstep::replicated {
 /// Callbacks run on the client's thread, one at a time. A callback may start calls. It must not wait for one, destroy
 /// the client, or throw: as on any thread, an exception ends the process. While it runs, all other calls wait.
 ///
+/// In a child of fork(), each call throws system_error (closed) at once, and the destructor does nothing.
+///
 /// Thread safety: any thread may call any function. While the destructor runs, only callbacks may.
 template <class Service>
 class thread_client {
@@ -45,15 +50,21 @@ class thread_client {
   /// @throws invalid_argument: no member was given.
   explicit thread_client(const cluster& group, client_options options = client_options(),
                          real::env_options environment = real::env_options())
-      : env_(io_.get_executor(), std::move(environment)), client_(env_, group, std::move(options)) {}
+      : parts_(std::make_unique<parts>(group, std::move(options), std::move(environment))) {}
   thread_client(const thread_client&) = delete;
   thread_client& operator=(const thread_client&) = delete;
 
   /// Fails the unfinished calls and watches, runs their callbacks, and ends the session, which takes at most two
   /// seconds. A call fails with operation_aborted if its outcome is unknown, and with `closed` if it was never sent.
   ~thread_client() {
-    asio::post(io_, [this] { asio::co_spawn(io_, close(), [this](const std::exception_ptr&) { io_.stop(); }); });
-    thread_.join();
+    if (is_inherited()) {  // the thread does not exist here, and the parent still uses the sockets and the session
+      [[maybe_unused]] const parts* const abandoned = parts_.release();
+      return;  // NOLINT(clang-analyzer-cplusplus.NewDeleteLeaks)
+    }
+    asio::post(parts_->io, [this] {
+      asio::co_spawn(parts_->io, close(), [this](const std::exception_ptr&) { parts_->io.stop(); });
+    });
+    parts_->thread.join();
   }
 
   /// Applies `request` exactly once. @param limit  how long to retry.
@@ -83,14 +94,14 @@ class thread_client {
   /// The watch ends when `next` returns false, or after a future that throws.
   template <class Callback>
   void watch(Callback next, std::string topic = {}, std::optional<index_t> last_seen = std::nullopt) {
-    asio::post(io_, [this, next = std::move(next), topic = std::move(topic), last_seen]() mutable {
-      start(follow(client_.watch(std::move(topic), last_seen), std::move(next)));
+    post([this, next = std::move(next), topic = std::move(topic), last_seen]() mutable {
+      start(follow(parts_->client.watch(std::move(topic), last_seen), std::move(next)));
     });
   }
 
   /// Becomes ready when the current session has ended, or may have; see basic_group_client::session_lost().
   std::future<void> session_lost() {
-    return call<void>([this, watched = session()] { return client_.untyped().session_lost(watched); });
+    return call<void>([this, watched = session()] { return parts_->client.untyped().session_lost(watched); });
   }
 
   /// The session, as of the last call that has ended; 0 before the first apply().
@@ -99,11 +110,11 @@ class thread_client {
  private:
   template <class Request>
   auto applying(Request wanted, duration limit) {
-    return [this, wanted = std::move(wanted), limit] { return client_.apply(wanted, limit); };
+    return [this, wanted = std::move(wanted), limit] { return parts_->client.apply(wanted, limit); };
   }
   template <class Request>
   auto reading(Request wanted, duration limit) {
-    return [this, wanted = std::move(wanted), limit] { return client_.read(wanted, limit); };
+    return [this, wanted = std::move(wanted), limit] { return parts_->client.read(wanted, limit); };
   }
 
   template <class Answer, class Begin>
@@ -121,17 +132,17 @@ class thread_client {
   }
   template <class Answer, class Begin, class Then>
   void submit(Begin begin, std::promise<Answer> result, Then then) {
-    asio::post(io_, [this, begin = std::move(begin), result = std::move(result), then = std::move(then)]() mutable {
+    post([this, begin = std::move(begin), result = std::move(result), then = std::move(then)]() mutable {
       start(finish(std::move(begin), std::move(result), std::move(then)));
     });
   }
 
-  // A closing client cancels `calls_`, which then starts nothing. A later task still runs, to report that it failed.
+  // A closing client cancels `calls`, which then starts nothing. A later task still runs, to report that it failed.
   void start(awaitable<void> task) {
-    if (calls_.cancelled()) {
-      asio::co_spawn(io_, std::move(task), asio::detached);
+    if (parts_->calls.cancelled()) {
+      asio::co_spawn(parts_->io, std::move(task), asio::detached);
     } else {
-      calls_.spawn(std::move(task));
+      parts_->calls.spawn(std::move(task));
     }
   }
 
@@ -141,15 +152,15 @@ class thread_client {
       throw_if_closing();
       if constexpr (std::is_void_v<Answer>) {
         co_await begin();
-        session_ = client_.session();
+        session_ = parts_->client.session();
         result.set_value();
       } else {
         Answer answer = co_await begin();
-        session_ = client_.session();
+        session_ = parts_->client.session();
         result.set_value(std::move(answer));
       }
     } catch (...) {
-      session_ = client_.session();
+      session_ = parts_->client.session();
       result.set_exception(std::current_exception());
     }
     call_back(then);
@@ -173,35 +184,53 @@ class thread_client {
     }
   }
 
-  // Without noexcept, the coroutine would hand the exception to `calls_`, which would cancel all other calls.
+  // Without noexcept, the coroutine would hand the exception to `calls`, which would cancel all other calls.
   template <class Callback, class... Arguments>
   static auto call_back(Callback& given, Arguments... arguments) noexcept {  // NOLINT(bugprone-exception-escape)
     return given(std::move(arguments)...);
   }
 
   void throw_if_closing() const {
-    if (calls_.cancelled()) throw system_error(errc::closed, "the client is being destroyed; nothing was sent");
+    if (parts_->calls.cancelled()) throw system_error(errc::closed, "the client is being destroyed; nothing was sent");
   }
 
   awaitable<void> close() {
-    calls_.cancel();
-    co_await calls_.join();
-    co_await client_.close();
+    parts_->calls.cancel();
+    co_await parts_->calls.join();
+    co_await parts_->client.close();
   }
 
-  void run() {
-    io_.run();
-    io_.restart();
-    io_.poll();  // the calls that the last callbacks have started
+  [[nodiscard]] bool is_inherited() const noexcept { return ::getpid() != process_; }
+
+  template <class Work>
+  void post(Work work) {
+    if (is_inherited()) {
+      throw system_error(errc::closed, "this thread_client belongs to the parent process: create one after fork()");
+    }
+    asio::post(parts_->io, std::move(work));
   }
 
-  asio::io_context io_{1};
-  asio::executor_work_guard<asio::io_context::executor_type> idle_{io_.get_executor()};
-  real::env env_;
-  typename Service::template client<real::env> client_;
-  task_group calls_{io_.get_executor()};
+  struct parts {
+    parts(const cluster& group, client_options options, real::env_options environment)
+        : env(io.get_executor(), std::move(environment)), client(env, group, std::move(options)) {}
+
+    void run() {
+      io.run();
+      io.restart();
+      io.poll();  // the calls that the last callbacks have started
+    }
+
+    asio::io_context io{1};
+    asio::executor_work_guard<asio::io_context::executor_type> idle{io.get_executor()};
+    real::env env;
+    typename Service::template client<real::env> client;
+    task_group calls{io.get_executor()};
+    lockstep::detail::os::thread thread{[this] { run(); }};  // last: it uses all the others
+  };
+
+  const pid_t process_ = ::getpid();
   std::atomic<session_id> session_ = 0;
-  lockstep::detail::os::thread thread_{[this] { run(); }};  // last: it uses all the others
+  std::unique_ptr<parts> parts_;
 };
 
 }  // namespace lockstep::replicated
