@@ -118,6 +118,7 @@ awaitable<void> commands::status() {
   for (const auto& each : group.members) {
     const address at = address::parse(each.second).value_or(address());
     raft::member_view seen = co_await look_at(at);
+    while (seen.id == 0 && awaits_name_server(seen.not_ready) && env_.now() < deadline_) seen = co_await look_at(at);
     if (seen.id != 0 && seen.id != each.first) seen.not_ready = fmt::format("node {} is at this address", seen.id);
     if (route_.is_other(seen.group)) seen.not_ready = other_group(seen.group, route_.group());
     std::optional<raft::member_versions> versions;

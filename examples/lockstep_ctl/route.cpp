@@ -119,7 +119,11 @@ awaitable<std::string> route::look_for_group(std::vector<address> at, duration l
 }
 
 awaitable<raft::group_view> route::find_group(duration limit) {
-  const std::string troubles = co_await look_for_group(given_.endpoints, limit);
+  const time_point deadline = saturating_add(env().now(), limit);
+  std::string troubles = co_await look_for_group(given_.endpoints, limit);
+  while (seen_.members.empty() && awaits_name_server(troubles) && env().now() < deadline) {
+    troubles = co_await look_for_group(given_.endpoints, limit);
+  }
   if (seen_.members.empty()) throw examples::exit_error(examples::exit_code::unreachable, troubles);
   co_return seen_;
 }

@@ -21,6 +21,11 @@ struct group_access {
   std::string token;
 };
 
+/// Whether an attempt has failed for want of a name server's answer, which a later attempt may have.
+inline bool awaits_name_server(const std::string& trouble) {
+  return trouble.find(real::detail::slow_lookup_text) != std::string::npos;
+}
+
 /// A member's answer, or why there is none.
 struct reply {
   byte_buffer result;

@@ -15,7 +15,11 @@ endif()
 
 target_link_libraries(sample_service PRIVATE lockstep::program)
 target_compile_definitions(sample_service PRIVATE SAMPLE_HAS_PROGRAM)
-lockstep_part_needs(clients sample_service lock_service lockstep-ctl lockstep-log)
+add_library(slow_names MODULE slow_names.cpp)
+target_compile_features(slow_names PRIVATE cxx_std_20)
+target_link_libraries(slow_names PRIVATE ${CMAKE_DL_LIBS})
+set_target_properties(slow_names PROPERTIES LIBRARY_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/bin")
+lockstep_part_needs(clients sample_service slow_names lock_service lockstep-ctl lockstep-log)
 foreach(topic IN ITEMS values calls failover ctl identity load engines program formats interrupts processes network
                        asyncio)
   add_test(NAME clients.${topic} COMMAND "${LOCKSTEP_SYSTEM_PYTHON}" -B "${CMAKE_CURRENT_SOURCE_DIR}/test_${topic}.py")

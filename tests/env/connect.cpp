@@ -5,7 +5,9 @@
 #include "support/full_listener.hpp"
 #include "support/run.hpp"
 
+#include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include LOCKSTEP_ASIO(asio/executor_work_guard.hpp)
 #include LOCKSTEP_ASIO(asio/io_context.hpp)
 
 #include <dlfcn.h>
@@ -43,6 +45,10 @@ std::atomic<int> silent_lookups = 0;
 // A name with the addresses 127.0.0.1 and 127.0.0.2, in this order.
 constexpr const char* two_addresses = "two.invalid";
 
+// Resolving this name hangs likewise, and then finds slow_answer. Null: the name does not exist.
+constexpr const char* slow_name = "slow.invalid";
+std::atomic<const char*> slow_answer = nullptr;
+
 using resolve = int(const char*, const char*, const addrinfo*, addrinfo**);
 
 resolve* system_getaddrinfo() { return reinterpret_cast<resolve*>(::dlsym(RTLD_NEXT, "getaddrinfo")); }
@@ -67,6 +73,11 @@ extern "C" int getaddrinfo(const char* name, const char* service, const addrinfo
     ++silent_lookups;
     name_server_silence::silent().wait(true);
     return EAI_AGAIN;
+  }
+  if (name && std::string_view(name) == slow_name) {
+    name_server_silence::silent().wait(true);
+    const char* const answer = slow_answer;
+    return answer ? system_getaddrinfo()(answer, service, hints, found) : EAI_NONAME;
   }
   if (name && std::string_view(name) == two_addresses) return find_two(service, hints, found);
   if (name && std::string_view(name).ends_with(".invalid")) return EAI_NONAME;  // no test asks a name server
@@ -142,6 +153,46 @@ TEST_F(connect_test, a_lookup_under_way_is_joined_and_not_repeated) {
     EXPECT_NE(each.error(), errc::timed_out);
   }
   EXPECT_EQ(silent_lookups, before + 1);
+}
+
+struct slow_name_test : connect_test {
+  acceptor first = listen(address("127.0.0.1", 0));
+  const address by_name{slow_name, first.local_address().port};
+
+  // The address that an attempt reaches, or its error. The name server answers only after the attempt has ended.
+  std::string attempt_before(const char* answer, duration timeout) {
+    slow_answer = answer;
+    std::string outcome;
+    {
+      const name_server_silence silence;
+      try {
+        outcome = test::run(io, world.connect(by_name, timeout)).remote_address();
+      } catch (const system_error& error) {
+        outcome = error.what();
+      }
+      test::poll(io);
+    }
+    const auto waiting = asio::make_work_guard(io);
+    io.restart();
+    EXPECT_EQ(io.run_one_for(test::patience), 1U) << "the answer";
+    return outcome;
+  }
+};
+
+TEST_F(slow_name_test, each_late_answer_serves_the_next_attempt) {
+  using namespace std::chrono_literals;
+  const acceptor second = listen(address("127.0.0.2", by_name.port));
+  EXPECT_THAT(attempt_before("127.0.0.1", 10ms), testing::HasSubstr("the name server has not answered"));
+  EXPECT_EQ(attempt_before("127.0.0.2", 4s), first.local_address().to_string());
+  EXPECT_EQ(attempt_before(nullptr, 4s), second.local_address().to_string());
+  EXPECT_THAT(attempt_before(nullptr, 10ms), testing::HasSubstr("the name server has not answered"));
+}
+
+TEST_F(slow_name_test, a_prompt_answer_replaces_the_last_one) {
+  const acceptor second = listen(address("127.0.0.2", by_name.port));
+  (void)attempt_before("127.0.0.1", std::chrono::milliseconds(10));
+  slow_answer = "127.0.0.2";
+  EXPECT_EQ(test::run(io, world.connect(by_name, test::patience)).remote_address(), second.local_address().to_string());
 }
 
 TEST_F(connect_test, an_address_that_does_not_answer_leaves_time_for_the_next_one) {

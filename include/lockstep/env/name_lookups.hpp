@@ -11,6 +11,7 @@
 #include <csignal>
 #include <cstdint>
 #include <deque>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <new>
@@ -20,6 +21,10 @@
 #include <vector>
 
 namespace lockstep::real {
+
+namespace detail {
+inline constexpr const char* slow_lookup_text = "the name server has not answered";
+}  // namespace detail
 
 /// Resolves host names concurrently, so that a lookup that hangs does not delay the others.
 /// Runs getaddrinfo, which can take many seconds and cannot be cancelled, on short-lived threads. (Asio uses one thread
@@ -37,6 +42,7 @@ class name_lookups {
     bool done = false;  ///< once true, `error` and `found` are final
     error_code error;
     std::vector<asio::ip::tcp::endpoint> found;
+    std::vector<asio::ip::tcp::endpoint> earlier;  ///< the last answer for this name, even if no caller waited for it
 
    private:
     friend class name_lookups;
@@ -55,9 +61,11 @@ class name_lookups {
 
  private:
   static constexpr std::size_t most_threads = 16;
+  static constexpr std::size_t most_answers = 4096;
 
   struct state {
     std::vector<std::shared_ptr<lookup>> under_way;  // on the executor only
+    std::map<std::pair<std::string, std::uint16_t>, std::vector<asio::ip::tcp::endpoint>> answers;  // likewise
 
     std::mutex mutex;                // guards the members below
     asio::any_io_executor executor;  // null once the owner is destroyed
@@ -71,6 +79,7 @@ class name_lookups {
   };
 
   void start(const std::shared_ptr<lookup>& added);
+  static void remember(state& in, const lookup& ended);
   static void work(std::shared_ptr<state> of);
   static result look_up(const std::string& host, std::uint16_t port) noexcept;
 

@@ -79,6 +79,7 @@ class env {
   std::uint64_t random() noexcept { return splitmix64(random_state_); }
 
   /// Tries the addresses of a name in turn. Each gets its share of the timeout, at least 250 ms.
+  /// The lookup before that has the timeout too. After half of it, the last answer for that name serves, if any.
   /// With encryption, it also completes the TLS handshake, for which the timeout starts anew.
   awaitable<stream> connect(address destination, duration timeout) {
     return connect(std::move(destination), timeout, timeout);

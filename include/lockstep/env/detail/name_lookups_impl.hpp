@@ -25,6 +25,9 @@ LOCKSTEP_DECL std::shared_ptr<const name_lookups::lookup> name_lookups::begin(
   auto at = std::find_if(state_->under_way.begin(), state_->under_way.end(), same);
   if (at == state_->under_way.end()) {
     at = state_->under_way.insert(at, std::make_shared<lookup>(host, port));
+    if (const auto known = state_->answers.find({host, port}); known != state_->answers.end()) {
+      (*at)->earlier = known->second;
+    }
     start(*at);
   }
   (*at)->waiting_.push_back(std::move(waiter));
@@ -84,9 +87,18 @@ LOCKSTEP_DECL void name_lookups::post_result(const std::shared_ptr<state>& of, c
     ended->error = answer.error;
     ended->found = std::move(answer.found);
     ended->done = true;
+    remember(*of, *ended);
     std::erase(of->under_way, ended);
     for (const auto& each : std::exchange(ended->waiting_, {})) each->cancel();
   });
+}
+
+LOCKSTEP_DECL void name_lookups::remember(state& in, const lookup& ended) {
+  if (ended.error == asio::error::host_not_found_try_again) return;  // says nothing about the name
+  in.answers.erase({ended.host, ended.port});
+  if (ended.error) return;
+  if (in.answers.size() == most_answers) in.answers.erase(in.answers.begin());
+  in.answers[{ended.host, ended.port}] = ended.found;
 }
 
 }  // namespace lockstep::real

@@ -147,12 +147,10 @@ using stream_endpoint = asio::generic::stream_protocol::endpoint;
 
 // Shared with handlers that may still be queued when connect() returns.
 struct connecting {
-  explicit connecting(const asio::any_io_executor& executor)
-      : socket(executor), limit(executor), progress(executor, time_point::max()) {}
+  explicit connecting(const asio::any_io_executor& executor) : socket(executor), limit(executor) {}
   generic_socket socket;
   std::shared_ptr<encrypted_socket> encrypted;  // owns the socket during the handshake
   asio::steady_timer limit;
-  asio::steady_timer progress;  // never expires; cancelled when a lookup is done, and when `expired` becomes true
   unsigned step = 0;
   bool expired = false;
 
@@ -163,7 +161,6 @@ struct connecting {
     attempt->limit.async_wait([attempt, step = ++attempt->step](error_code ec) {
       if (ec || step != attempt->step) return;
       attempt->expired = true;
-      attempt->progress.cancel();
       error_code ignored;
       (attempt->encrypted ? attempt->encrypted->socket() : attempt->socket).close(ignored);
     });
@@ -194,6 +191,22 @@ struct stop_on_exit {
   ~stop_on_exit() { attempt->limit.cancel(); }
 };
 
+// A name server that is slower than the timeout fails only the attempts before its first answer.
+inline awaitable<std::vector<stream_endpoint>> addresses_of(const address& name, name_lookups& names,
+                                                            const asio::any_io_executor& executor, duration timeout) {
+  const auto limit = std::make_shared<asio::steady_timer>(executor);
+  const auto lookup = names.begin(name.host, name.port, limit);
+  limit->expires_at(saturating_add(std::chrono::steady_clock::now(), lookup->earlier.empty() ? timeout : timeout / 2));
+  error_code ec;
+  co_await limit->async_wait(asio::redirect_error(use_awaitable, ec));
+  if (lookup->done) ec = lookup->error;
+  const std::string failure = "cannot connect to " + name.to_string();
+  if (ec) throw system_error(ec, failure);
+  const auto& found = lookup->done ? lookup->found : lookup->earlier;
+  if (found.empty()) throw system_error(errc::timed_out, failure + ": " + slow_lookup_text);
+  co_return std::vector<stream_endpoint>(found.begin(), found.end());
+}
+
 inline constexpr duration least_share = std::chrono::milliseconds(250);
 
 // If there is no time to try every address, starts at a random one, so that later attempts reach all of them.
@@ -208,7 +221,6 @@ inline void rotate_if_too_many(std::vector<stream_endpoint>& candidates, duratio
 LOCKSTEP_DECL awaitable<env::stream> env::connect(address destination, duration timeout, duration handshake_timeout) {
   const auto attempt = std::make_shared<detail::connecting>(executor_);
   const detail::stop_on_exit stop(attempt);
-  const time_point deadline = saturating_add(now(), timeout);
 
   error_code ec;
   std::vector<detail::stream_endpoint> candidates;
@@ -218,14 +230,10 @@ LOCKSTEP_DECL awaitable<env::stream> env::connect(address destination, duration 
   } else if (const auto ip = asio::ip::make_address(destination.host, ec); !ec) {
     candidates.emplace_back(asio::ip::tcp::endpoint(ip, destination.port));
   } else {
-    detail::connecting::expire_at(attempt, deadline);
-    const auto lookup = names_.begin(destination.host, destination.port, {attempt, &attempt->progress});
-    co_await attempt->progress.async_wait(asio::redirect_error(use_awaitable, ec));
-    if (lookup->done) ec = lookup->error;
-    if (attempt->expired) ec = errc::timed_out;
-    for (const auto& each : lookup->found) candidates.emplace_back(each);
+    candidates = co_await detail::addresses_of(destination, names_, executor_, timeout);
     detail::rotate_if_too_many(candidates, timeout, *this);
   }
+  const time_point deadline = saturating_add(now(), timeout);
   for (std::size_t left = candidates.size(); left > 0; --left) {
     const duration share = std::max((deadline - now()) / static_cast<duration::rep>(left), detail::least_share);
     const time_point until = std::min(saturating_add(now(), share), deadline);
