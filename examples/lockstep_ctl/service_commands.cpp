@@ -23,6 +23,10 @@ raft::client_options client_options_of(const arguments& given) {
   options.cluster = given.cluster;
   options.members = given.endpoints;
   options.connection.connect_timeout = member_limit;
+  options.watch_patience = given.timeout;
+  options.on_watch_outage = [](const replicated::watch_outage& it) {
+    spdlog::log(it.is_over ? spdlog::level::info : spdlog::level::warn, "{}", escape(it.text));
+  };
   return options;
 }
 

@@ -41,6 +41,10 @@ raft::client_options options_of(const ctl_command& command) {
   made.connection.waits_for_server = false;
   made.connection.rpc.silence_limit = 2s;
   made.connection.on_change = report;
+  made.watch_patience = command.timeout;
+  made.on_watch_outage = [](const replicated::watch_outage& it) {
+    spdlog::log(it.is_over ? spdlog::level::info : spdlog::level::warn, "{}", examples::escape(it.text));
+  };
   return made;
 }
 

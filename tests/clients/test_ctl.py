@@ -1,7 +1,10 @@
 """lockstep-ctl calls a real service with JSON."""
 
 import json
+import os
 import re
+import sys
+import unittest
 from typing import Any
 
 from group import FIRST_SAMPLE, SOURCE, VECTORS, GroupCase, main, until
@@ -29,6 +32,13 @@ class Ctl(GroupCase):
             self.spawn(f"locks-{node}", "lock_service", node)
         until(lambda: self.attempt(*command.split()[:5], "members").returncode == 0)
         self.assertEqual(json.loads(self.output("sh", "-c", command)), {"done": True, "token": 1})
+
+    @unittest.skipUnless(sys.platform == "linux", "needs LD_PRELOAD")
+    def test_a_slow_name_server_only_delays_a_command(self) -> None:
+        self.found(1)
+        self.environment["LD_PRELOAD"] = os.path.abspath(os.environ["LOCKSTEP_BIN"] + "/libslow_names.so")
+        by_name = self.addresses[0].replace(":", ".invalid:")
+        self.assertEqual(self.output(*self.ctl_command("read", "get", '{"who": "ann"}', at=by_name)), "0\n")
 
     def test_the_vectors_reach_cpp_and_come_back(self) -> None:
         self.found(1)
@@ -99,6 +109,18 @@ class Ctl(GroupCase):
 
         self.spawn("watch", *self.ctl_command("watch", "--after", str(change["index"] - 1)))
         self.assertEqual(lines(1), [change])
+
+    def test_a_watch_warns_of_an_outage_and_continues(self) -> None:
+        self.found(1)
+        self.spawn("watch", *self.ctl_command("--timeout", "5s", "watch"))
+        printed, logged = (self.root / "watch.out").read_text, (self.root / "watch.log").read_text
+        until(lambda: "gap" in printed())
+        self.kill(1)
+        until(lambda: "no member serves the watch: " in logged())
+        self.start(1)
+        until(lambda: "the watch has resumed" in logged())
+        self.answer("apply", "add", '{"who": "ann", "amount": 1}')
+        until(lambda: "ann" in printed())
 
 
 if __name__ == "__main__":

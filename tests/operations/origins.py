@@ -57,6 +57,7 @@ SHIPPING = [
     Origin("include/lockstep/shipping/program.hpp", r'true, std::string\(', section=FOLLOWERS),
     *DAMAGE,
 ]
+OUTAGE = [Origin("include/lockstep/service/watch_outage.hpp", r'"no member serves', section="All programs")]
 RAFT_TROUBLE = "include/lockstep/raft/detail/node/context.hpp", r"if \(is_disk_full\(error.code\(\)\)\) health_"
 
 # The file below examples/, and the beginning of the call's arguments. An empty list: the call only passes on the
@@ -71,6 +72,8 @@ ORIGINS: dict[tuple[str, str], list[Origin]] = {
     ("kit/operators.cpp", "it.is_trouble"): [
         Origin("include/lockstep/service/operator_rule.hpp", r'warn\("|why = who')
     ],
+    ("lockstep_ctl/service_commands.cpp", "it.is_over"): OUTAGE,
+    ("raft_replication/ctl_watch.cpp", "it.is_over"): OUTAGE,
     ("cityhall/node_program.cpp", '"{}", text'): [],
     ("cityhall/node.hpp", "event.text"): SERVER_EVENTS,
     ("cityhall/replica.hpp", "event.text"): SHIPPING,

@@ -16,6 +16,9 @@
 #include <optional>
 #include <vector>
 
+#include <sys/wait.h>
+#include <unistd.h>
+
 namespace lockstep::raft::threads_test {
 namespace {
 
@@ -85,6 +88,42 @@ class raft_thread_client : public testing::Test {
   real::env env{strand};
   std::future<void> serving;
 };
+
+TEST_F(raft_thread_client, refuses_calls_in_a_forked_child_and_keeps_the_session_of_the_parent) {
+  start_member();
+  std::optional<plain_client> client(std::in_place, of);
+  EXPECT_EQ(awaited(client->apply(add{1})), 1);
+  const session_id session = client->session();
+  const pid_t child = ::fork();
+  ASSERT_GE(child, 0);
+  if (child == 0) {
+    ::alarm(60);  // ends a child that hangs
+    const error_code call = lockstep::test::error_of([&] { (void)client->apply(add{10}); });
+    const error_code watch = lockstep::test::error_of([&] { client->watch([](auto) { return false; }); });
+    client.reset();
+    ::_exit(call == errc::closed && watch == errc::closed ? 0 : 1);
+  }
+  int status = -1;
+  ASSERT_EQ(::waitpid(child, &status, 0), child);
+  EXPECT_EQ(status, 0);
+  EXPECT_EQ(awaited(client->apply(add{1})), 2);
+  EXPECT_EQ(awaited(client->read(last_session{})), session);
+}
+
+TEST_F(raft_thread_client, reports_a_watch_that_has_never_reached_a_member) {
+  std::promise<std::string> began;
+  std::promise<std::string> ended;
+  client_options options;
+  options.watch_patience = 10ms;
+  options.on_watch_outage = [&, calls = 0](const replicated::watch_outage& it) mutable {
+    if (++calls <= 2) (it.is_over ? ended : began).set_value(it.text);
+  };
+  plain_client client(of, options);
+  client.watch([](auto) { return true; });
+  EXPECT_TRUE(awaited(began.get_future()).starts_with("no member serves the watch: "));
+  start_member();
+  EXPECT_EQ(awaited(ended.get_future()), "the watch has resumed");
+}
 
 TEST_F(raft_thread_client, applies_each_call_of_many_threads_once) {
   start_member();

@@ -12,6 +12,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 namespace lockstep::raft::watch_test {
@@ -95,6 +96,7 @@ class raft_watch : public testing::Test {
     return begin([this, first, topic, after](sim::env& on) -> awaitable<void> {
       client_options options;
       options.members = {address(of.members.at(first))};
+      options.on_watch_outage = [this](const watch_outage& it) { outages.push_back(it.text); };
       key_service::client client(on, of, options);
       auto watch = client.watch(topic, after);
       for (;;) {
@@ -117,6 +119,7 @@ class raft_watch : public testing::Test {
   sim::simulation run{sim::run_options()};
   const cluster of{"keys", {{1, "n1:7000"}, {2, "n2:7000"}, {3, "n3:7000"}}};
   std::vector<std::string> events;
+  std::vector<std::string> outages;
   index_t events_index = 0;
   int visitors = 0;
 };
@@ -158,6 +161,35 @@ TEST_F(raft_watch, leaves_a_member_that_is_cut_off_from_the_others) {
   put_all({{"a", "1"}});
   wait_until_events(3);
   EXPECT_THAT(events, ElementsAre("gap", "a=1", "a gone"));
+}
+
+TEST_F(raft_watch, reports_each_outage_and_its_end_once_but_no_failover) {
+  const auto next_reports = [this] {
+    (void)run.in().run_until([] { return false; }, 20s);
+    return std::exchange(outages, {});
+  };
+  watch_from(1, "");
+  wait_until_events(1);
+  member(1).crash();
+  EXPECT_THAT(next_reports(), ElementsAre());
+
+  member(2).crash();
+  EXPECT_THAT(next_reports(), ElementsAre("no member serves the watch: n3:7000: this node has no leader"));
+  member(2).start();
+  EXPECT_THAT(next_reports(), ElementsAre("the watch has resumed"));
+
+  sim::node& watcher = *run.in().nodes().back();
+  for (const node_id each : {2U, 3U}) {
+    run.in().net().block(watcher, member(each));
+    run.in().net().block(member(each), watcher);
+  }
+  EXPECT_THAT(next_reports(), ElementsAre(testing::HasSubstr("cannot connect to ")));
+  for (const node_id each : {2U, 3U}) {
+    run.in().net().unblock(watcher, member(each));
+    run.in().net().unblock(member(each), watcher);
+  }
+  EXPECT_THAT(next_reports(), ElementsAre("the watch has resumed")) << "although the log has not grown";
+  EXPECT_THAT(events, ElementsAre("gap"));
 }
 
 class raft_watch_of_short_logs : public raft_watch {

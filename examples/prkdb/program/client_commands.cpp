@@ -72,7 +72,9 @@ awaitable<void> run_collections(env& in, const client_flags& flags) {
 awaitable<page> next_changes(env& in, const client_flags& flags, feed& changes) {
   for (bool has_told = false;;) {
     try {
-      co_return co_await changes.next();
+      page found = co_await changes.next();
+      if (has_told) spdlog::info("the watch has resumed");
+      co_return found;
     } catch (const error& why) {
       if (needs_resync(why) && !flags.resyncs) throw error(why.kind(), std::string(why.what()) + " (--resync)");
       if (needs_resync(why)) {

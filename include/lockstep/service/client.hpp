@@ -13,6 +13,7 @@
 
 #include <algorithm>
 #include <array>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -36,6 +37,10 @@ struct client_options {
   /// The connection's limits and timeouts. Its `where`, cluster and purpose are filled in. The client leaves a member
   /// that is silent for `rpc.silence_limit`, here 2 s.
   rpc_client_options connection;
+  /// Is called once when a waiting watch has found no member with a leader for `watch_patience`, and once when it has
+  /// resumed. Either call may be 3 s late. It must not throw, or destroy the watch or the client.
+  std::function<void(const watch_outage&)> on_watch_outage;
+  duration watch_patience = std::chrono::seconds(5);  ///< shorter outages are not reported
 };
 
 namespace detail {
@@ -289,7 +294,12 @@ basic_watch<Env> basic_group_client<Env>::watch(std::string topic, std::optional
   asked.topic = std::move(topic);
   asked.after = last_seen;
   const group_id source = last_seen == self.last_read.first ? self.last_read.second : 0;
-  return basic_watch<Env>(self.env, self.watching, self.options.members, std::move(asked), source);
+  std::unique_ptr<detail::outage_monitor<Env>> outages;
+  if (self.options.on_watch_outage) {
+    outages = std::make_unique<detail::outage_monitor<Env>>(self.env, self.watching, asked.topic,
+                                                            self.options.watch_patience, self.options.on_watch_outage);
+  }
+  return basic_watch<Env>(self.env, self.watching, self.options.members, std::move(asked), source, std::move(outages));
 }
 
 template <environment Env>

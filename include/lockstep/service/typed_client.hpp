@@ -93,6 +93,7 @@ class typed_watch {
   /// See basic_watch::next(). Also throws remote_failure or malformed if the group's changes are of another type.
   awaitable<watched<Change>> next() {
     if (const std::shared_ptr<service_calls<Env>> by = unchecked_.lock()) {
+      all_.note_search();
       co_await by->check_changes();
       unchecked_.reset();
     }

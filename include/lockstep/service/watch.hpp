@@ -7,6 +7,7 @@
 #include "lockstep/service/detail/group_check.hpp"
 #include "lockstep/service/feed_watch.hpp"
 #include "lockstep/service/group_calls.hpp"
+#include "lockstep/service/watch_outage.hpp"
 
 #include <chrono>
 #include <memory>
@@ -16,6 +17,11 @@
 #include <vector>
 
 namespace lockstep::replicated {
+
+namespace detail {
+template <environment Env, class Change>
+class typed_watch;
+}  // namespace detail
 
 /// A client's stream of the changes that a group's state machine publishes to its change_feed.
 ///
@@ -45,15 +51,18 @@ class basic_watch {
   /// @param connection   may be shared; one connection carries about 200 watches.
   /// @param addresses  addresses to keep, in addition to those that the members report.
   /// @param group  where `request.after` is from; 0: not known.
+  /// @param outages  null: outages are not reported.
   basic_watch(Env& env, std::shared_ptr<line_type> connection, std::vector<address> addresses, watch_request request,
-              group_id group = 0)
+              group_id group = 0, std::unique_ptr<detail::outage_monitor<Env>> outages = nullptr)
       : env_(env),
         rpc_(std::move(connection)),
         check_(env, std::move(addresses)),
         asked_(std::move(request)),
-        group_(group) {}
+        group_(group),
+        outages_(std::move(outages)) {}
 
   /// Waits for the next change or gap, without a time limit. One call at a time.
+  /// client_options::on_watch_outage tells an outage from an idle group.
   /// @throws system_error: invalid_argument if the state machine publishes nothing; unknown_method if no member's
   ///   version supports watches; closed, with the reason, if the client is closed or does not wait for its servers.
   /// Cancellation: throws operation_aborted; no change is lost.
@@ -63,6 +72,14 @@ class basic_watch {
   [[nodiscard]] line_type& line() noexcept { return *rpc_; }
 
  private:
+  template <environment, class>
+  friend class detail::typed_watch;
+
+  void note_search(std::string refusal = {}) {
+    if (!outages_) return;
+    rpc_->connect();  // its errors are the report's reason
+    outages_->searching(std::move(refusal));
+  }
   awaitable<void> open();
   awaitable<void> fail_over();
   awaitable<void> back_off();
@@ -82,6 +99,7 @@ class basic_watch {
   std::size_t members_ = 1;      // the number of known members
   std::size_t unsupported_ = 0;  // consecutive members that did not support watches
   backoff pause_{std::chrono::milliseconds(10), std::chrono::milliseconds(500)};
+  std::unique_ptr<detail::outage_monitor<Env>> outages_;
 };
 
 using watch = basic_watch<real::env>;
@@ -94,6 +112,7 @@ extern template class basic_watch<real::env>;
 
 template <environment Env>
 awaitable<watched<published_change>> basic_watch<Env>::next() {
+  if (!items_) note_search();
   for (;;) {
     while (!item_.empty()) {
       std::optional<watched<published_change>> event = take();
@@ -108,6 +127,7 @@ awaitable<watched<published_change>> basic_watch<Env>::next() {
     item_ = *item;
     unsupported_ = 0;
     pause_.reset();
+    if (outages_) outages_->served();
   }
 }
 
@@ -138,6 +158,7 @@ awaitable<void> basic_watch<Env>::open() {
   where_ = rpc_->where();
   const rpc_status checked = co_await check_.check(*rpc_, peer, duration::max());
   if (!checked.ok() || !check_.has_passed(peer)) {  // a node without a group may yet join any
+    note_search(checked.ok() ? where_.to_string() + " has no group" : checked.text());
     if (rpc_->open_connection() == peer) rpc_->go_on();
     co_return co_await back_off();
   }
@@ -148,6 +169,7 @@ awaitable<void> basic_watch<Env>::open() {
   write_value(arguments, asked_);
   basic_rpc_stream<Env> opened = co_await peer->open_stream(method, arguments.view());
   items_.emplace(std::move(opened));
+  if (outages_) outages_->opened();
 }
 
 template <environment Env>
@@ -166,15 +188,18 @@ template <environment Env>
 awaitable<void> basic_watch<Env>::fail_over() {
   const rpc_status ended = items_->status();
   items_.reset();
+  note_search(ended.code() == errc::remote_failure ? where_.to_string() + ": " + ended.text() : std::string());
   if (ended.code() == errc::unknown_method && resumes()) {
     has_met_older_ = true;
     co_return;
   }
   const bool is_final = ended.remote_code() == refused_request || ended.remote_code() == refused_malformed;
   if (ended.code() == errc::remote_failure && is_final) {
+    outages_.reset();
     throw system_error(generic_error(std::errc::invalid_argument), ended.text());
   }
   if (ended.code() == errc::unknown_method && ++unsupported_ >= members_) {
+    outages_.reset();
     throw system_error(ended.code(), "the group's members serve no watches");
   }
   if (ended.code() != errc::closed && rpc_->where() == where_) rpc_->go_on();
