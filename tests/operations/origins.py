@@ -11,6 +11,7 @@ SECTIONS = {
     "raft_replication": "Raft cluster",
     "prkdb": "PrkDB",
     "live_files": "Live files",
+    "lockstep_ctl": "lockstep-ctl",
     "lockstep_log": "lockstep-log",
     "sharded_kv": "All programs",
 }
@@ -73,6 +74,9 @@ ORIGINS: dict[tuple[str, str], list[Origin]] = {
         Origin("include/lockstep/service/operator_rule.hpp", r'warn\("|why = who')
     ],
     ("lockstep_ctl/service_commands.cpp", "it.is_over"): OUTAGE,
+    ("lockstep_ctl/service_commands.cpp", '"{}", escape(text)'): [
+        Origin("examples/kit/json/json_values.cpp", r"warn_\(fmt")
+    ],
     ("raft_replication/ctl_watch.cpp", "it.is_over"): OUTAGE,
     ("cityhall/node_program.cpp", '"{}", text'): [],
     ("cityhall/node.hpp", "event.text"): SERVER_EVENTS,
