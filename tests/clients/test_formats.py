@@ -1,6 +1,5 @@
 """A client that follows docs/formats.md alone, and shares no code with the others, calls each engine."""
 
-import contextlib
 import socket
 import struct
 import time
@@ -63,7 +62,9 @@ class Formats(GroupCase):
         self.found(1, engine)
         until(lambda: self.attempt(*self.ctl_command("status")).returncode == 0)
         self.client().apply("add", who="ann", amount=1)
-        return self.enterContext(contextlib.closing(PlainClient(self.addresses[0])))
+        made = PlainClient(self.addresses[0])
+        self.addCleanup(made.close)
+        return made
 
     def check(self, engine: str) -> None:
         client = self.connect(engine)
