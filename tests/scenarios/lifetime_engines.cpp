@@ -90,10 +90,17 @@ class users {
   }
 
   awaitable<void> watch(sim::env& env) {
-    any_client client(env, group_.cluster());
+    has_outage_ = false;
+    replicated::client_options told;
+    told.on_watch_outage = [this](const replicated::watch_outage& it) {
+      do_outages_alternate_ = do_outages_alternate_ && it.is_over == has_outage_;
+      has_outage_ = !it.is_over;
+    };
+    any_client client(env, group_.cluster(), told);
     auto changes = client.watch();
     for (std::optional<tally::added> last;;) {
       const replicated::watched<tally::added> next = co_await changes.next();
+      run_.require(do_outages_alternate_ && !has_outage_, "a watch has not reported the end of each outage");
       watched_index_ = next.index;
       if (next.change) {
         run_.require(next.change->index == next.index, "a watch has other indexes than the state");
@@ -111,6 +118,7 @@ class users {
   std::uint64_t highest_total_ = 0, writes_ = 0;
   tally::summary read_;
   index_t watched_index_ = 0;
+  bool has_outage_ = false, do_outages_alternate_ = true;
 };
 
 template <template <class...> class Engine>
