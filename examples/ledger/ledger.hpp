@@ -1,5 +1,5 @@
 // A ledger in SQLite. A payment may be booked later, and none may overdraw an account. Other programs may open the
-// database too: while one of them writes, this member waits, and the rest of the group goes on.
+// database too: while one of them writes, this member waits, even with its exit. The rest of the group goes on.
 #pragma once
 #include <sqlite3.h>
 #include <iostream>
