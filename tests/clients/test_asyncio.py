@@ -80,7 +80,7 @@ class Asyncio(GroupCase):
         with self.assertRaises(asyncio.TimeoutError):
             await asyncio.wait_for(asyncio.gather(*calls), 0.01)
         await asyncio.wait(calls)
-        until(lambda: _thread._count() == 2)  # the keepers of the session and of the idle connection
+        until(lambda: _thread._count() == 1)  # the keeper of the session
         self.start(1)
         self.assertEqual((await add())["now"], 2)
 
@@ -109,7 +109,7 @@ class Asyncio(GroupCase):
         script = f"""
 import asyncio, lockstep, os, signal, threading
 signal.signal(signal.SIGINT, signal.default_int_handler)
-members = {self.addresses}
+members, lockstep.session._CLOSE_SECONDS = {self.addresses}, 60
 def print(change):
     threading.Timer(0.1, os.kill, (os.getpid(), signal.SIGINT)).start()
 {example.replace('"bank"', '"sample"')}

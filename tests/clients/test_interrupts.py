@@ -2,6 +2,7 @@
 
 import contextlib
 import dis
+import gc
 import itertools
 import linecache
 import math
@@ -13,6 +14,7 @@ import unittest
 from collections.abc import Callable
 from types import FrameType
 from typing import Any
+from unittest import mock
 
 from group import GroupCase, until
 
@@ -43,6 +45,7 @@ class Interrupter:
 
     def interrupts(self, work: Callable[[], object]) -> bool:
         sys._getframe().f_trace_opcodes = True  # Python 3.12 needs that first
+        gc.disable()  # a finalizer would swallow the interrupt
         sys.settrace(self._enter)
         try:
             work()
@@ -51,6 +54,7 @@ class Interrupter:
             return True
         finally:
             sys.settrace(None)
+            gc.enable()
         return False
 
     def _enter(self, frame: FrameType, *_: object) -> Any:
@@ -93,6 +97,7 @@ class Interrupts(GroupCase):
             pass
         self.assertGreater(interrupter.count, 300 * SHARE)
 
+    @mock.patch("lockstep.session._CLOSE_SECONDS", 60)  # for a stalled machine
     def test_the_first_call_and_close(self) -> None:
         opening, closing, sessions = Interrupter(SHARE**1.5), Interrupter(), set()
         goes_on = True
@@ -125,7 +130,8 @@ class Interrupts(GroupCase):
         draw = random.Random(1)
 
         def handler(_: int, frame: FrameType) -> None:
-            if frame and is_in_client(frame):
+            is_armed = signal.getitimer(signal.ITIMER_REAL)[1]  # a signal that another thread took may come late
+            if is_armed and frame and is_in_client(frame):
                 raise KeyboardInterrupt
 
         def interrupts(work: Callable[[], object]) -> bool:

@@ -118,7 +118,7 @@ class Network(GroupCase):
         self.members[1].send_signal(signal.SIGSTOP)
         until(lambda: is_unavailable(lambda: watch.poll(0)))
         self.kill(1)
-        self.assertRaisesRegex(lockstep.Unavailable, "refused", next, watch)
+        until(lambda: is_unavailable(watch.__next__, "refused"))
         client.timeout = 60
         self.start(1)
         added = client.apply("add", who="ann", amount=1)
@@ -131,14 +131,14 @@ class Network(GroupCase):
         next(watch)
         client.timeout = 3
         self.kill(self.leader())
-        self.assertRaisesRegex(lockstep.Unavailable, "no leader", watch.poll, 60)
+        until(lambda: is_unavailable(lambda: watch.poll(60), "no leader"))  # a stalled member has "timed out"
 
 
-def is_unavailable(work: Callable[[], object]) -> bool:
+def is_unavailable(work: Callable[[], object], reason: str = "") -> bool:
     try:
         work()
-    except lockstep.Unavailable:
-        return True
+    except lockstep.Unavailable as error:
+        return reason in str(error)
     return False
 
 

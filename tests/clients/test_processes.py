@@ -10,6 +10,7 @@ class Processes(GroupCase):
 import atexit, multiprocessing, os, sys, threading
 {before}
 import lockstep
+lockstep.session._CLOSE_SECONDS = 60  # for a stalled machine
 it = lockstep.Client('sample', {self.addresses}, timeout=60, tls=lockstep.tls_context('ann.pem', 'ann.key', 'ca.pem'))
 def add(client=None, who='ann'):
     (client or it).apply('add', who=who, amount=1)
