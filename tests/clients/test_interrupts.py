@@ -10,6 +10,7 @@ import os
 import random
 import signal
 import sys
+import time
 import unittest
 from collections.abc import Callable
 from types import FrameType
@@ -17,6 +18,9 @@ from typing import Any
 from unittest import mock
 
 from group import GroupCase, until
+from lockstep import Unavailable
+from lockstep.route import ANY_SHAPE
+from lockstep.stream import Expired
 
 SHARE = float(os.environ.get("LOCKSTEP_SHARE", 0.1))
 _STATELESS = ("values", "shapes", "plain", "times", "wire")
@@ -168,6 +172,27 @@ class Interrupts(GroupCase):
             with self.assertRaisesRegex(TimeoutError, "of the program"):
                 signal.setitimer(signal.ITIMER_REAL, 0.1)
                 work()
+
+    def test_calls_that_give_up_leave_a_member_only_once_their_waits_add_up(self) -> None:
+        def give_up(*_: object) -> None:
+            clock.monotonic.return_value += 0.2
+            raise ending
+
+        def stays_after(calls: int) -> bool:
+            route = client._parts().route
+            with mock.patch.object(route, "_borrow", give_up):
+                for _ in range(calls):
+                    self.assertRaises((KeyboardInterrupt, Unavailable), route.ask, ANY_SHAPE, b"", 0)
+            return bool(route._current == self.addresses[0])
+
+        for ending in KeyboardInterrupt, Expired:
+            client = self.client([*self.addresses, "unix:missing"])
+            with self.subTest(ending), mock.patch("lockstep.route.time", wraps=time) as clock:
+                clock.monotonic.return_value = 0
+                for _ in range(2):
+                    client.shape()
+                    self.assertTrue(stays_after(3))
+                self.assertFalse(stays_after(1))
 
     def test_a_handler_may_call_the_client_that_it_has_suspended(self) -> None:
         seen, answers = set(), []

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from . import values
 from .admission import Admission, Ticket
-from .calls import CHECK_SECONDS, check_cancellation
+from .calls import check_cancellation
 from .connection import BROKEN, HANDLER, INTERRUPTED, OVERLOADED, SILENCE_SECONDS, UNKNOWN_METHOD
 from .connection import Connection, Failure, NotAdmitted, parse_address
 from .errors import AnswerLost, Error, OutcomeUnknown, Overloaded, Refused, Unavailable
@@ -31,6 +31,7 @@ NOT_LEADER, BUSY, UNKNOWN, NOT_IN_SHAPE = 2, 3, 5, 7  # codes of a failure
 
 _TERMS_PER_HISTORY = 10**9  # a restored or recovered group begins at the next multiple
 _RESULT_TOO_LARGE = "result exceeds the size limit"  # part of the protocol
+_UNANSWERED_SECONDS = 0.75  # in all, of calls that gave up before a member counted as silent
 _UNREACHED = BROKEN + (NotAdmitted,)
 
 _MEMBER_VIEW = parse_shape("{id:u64,group:u32,leads:bool,votes:bool,term:u64,applied:u64,not_ready:string}")
@@ -97,6 +98,7 @@ class Route:
         self._known = list(given)
         self._turn = 0  # in _known; a redirection leaves it, so that an unreachable leader cannot hide an address
         self._current = given[0]
+        self._unanswered = (0.0, 0.0)  # the seconds that calls have waited there in vain, and until when
         self._idle = IdleConnections()
         self._admissions = {each: Admission() for each in (PROPOSE, READ, STALE_READ)}
 
@@ -168,6 +170,7 @@ class Route:
                     if len(reply) < POSITION_BYTES:
                         raise Malformed("an answer has no position")
                     ticket.seconds, ticket.answer_bytes = time.monotonic() - began, len(reply)
+                    self._unanswered = (0.0, time.monotonic())
                     if method in (PROPOSE, READ):
                         self.note_service(connection.group)
                     idle, connection = connection, None
@@ -185,20 +188,23 @@ class Route:
                     attempts.failed(address, failure)
                     with contextlib.suppress(*BROKEN, Failure):
                         leader = self.learn_members(connection, deadline)
+                    self._leave(address, leader)
                 except _UNREACHED as error:
                     is_doubtful |= call_id != 0
                     is_busy &= isinstance(error, Expired)
                     if connection and isinstance(error, Silent):
                         patience = min(2 * patience, 30)  # earlier releases send no receipts for a long request
                     attempts.failed(address, error)
-                except BaseException:
-                    if time.monotonic() - began >= CHECK_SECONDS:  # or impatient callers never leave a silent member
+                    if isinstance(error, Expired):
+                        self._note_unanswered(address, began)
+                    else:
                         self._leave(address, None)
+                except BaseException:
+                    self._note_unanswered(address, began)
                     raise
                 finally:
                     if connection:
                         connection.close()
-                self._leave(address, leader)
                 if not attempts.pause(deadline):
                     raise (Overloaded if is_busy else Unavailable)(f"no member has answered in time ({attempts})")
             raise Refused("the client is closed")
@@ -249,14 +255,23 @@ class Route:
             raise
         return connection
 
+    def _note_unanswered(self, address: str, began: float) -> None:
+        """Impatient callers leave a silent member too. Waits that overlap count once."""
+        if self._current == address:
+            (seconds, counted), now = self._unanswered, time.monotonic()
+            seconds += now - max(began, counted)
+            self._unanswered = (seconds, now)
+            if seconds >= _UNANSWERED_SECONDS:
+                self._leave(address, None)
+
     def _leave(self, address: str, leader: str | None) -> None:
         if self._current != address:
             return  # another call has moved on already
         if leader is None:
-            self._turn += 1
             known = self._known
+            self._turn += 2 if known[(self._turn + 1) % len(known)] == address else 1
             leader = known[self._turn % len(known)]
-        self._current = leader
+        self._current, self._unanswered = leader, (0.0, time.monotonic())
 
 
 def _group_at(connection: Connection, deadline: float) -> tuple[int, int] | None:
