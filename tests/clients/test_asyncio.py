@@ -4,6 +4,7 @@ import _thread
 import asyncio
 import contextlib
 import functools
+import gc
 import math
 import os
 import random
@@ -89,6 +90,18 @@ class Asyncio(GroupCase):
         with self.assertWarns(lockstep.ValueWarning) as warned:
             await client.read("get")
         self.assertEqual(warned.filename, __file__)
+
+    @with_client
+    async def test_a_dropped_client_ends_its_session_after_a_failed_call(self, _: Any) -> None:
+        gc.disable()
+        self.addCleanup(gc.enable)
+        dropped = lockstep.AsyncClient("sample", self.addresses, timeout=60)
+        with contextlib.suppress(lockstep.Rejected):
+            await dropped.apply("add", who="ann", amount=-1)
+        session = dropped.session
+        del dropped
+        with self.client() as observer:
+            until(lambda: observer.read("ended_sessions") == [session])
 
     def test_impatient_callers_leave_a_silent_member(self) -> None:
         def has_answer() -> bool:

@@ -41,8 +41,8 @@ class AsyncClient(BaseClient):
 
     async def shape(self) -> str:
         """As Client.shape()."""
-        deadline = time.monotonic() + self.timeout
-        return await self._run(ANY_SHAPE, lambda: self._parts().announced.fetch(ANY_SHAPE, deadline).text, deadline)
+        announced, deadline = self._parts().announced, time.monotonic() + self.timeout
+        return await self._run(ANY_SHAPE, lambda: announced.fetch(ANY_SHAPE, deadline).text, deadline)
 
     async def apply(self, request: object, value: Any = NO_VALUE, /, **fields: Any) -> Any:
         """As Client.apply()."""

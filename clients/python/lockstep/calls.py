@@ -122,8 +122,8 @@ class Job(Generic[T]):
 
     def __init__(self, work: Callable[[], T]) -> None:
         self._call = Call()
-        self.is_done = False
-        self.error: BaseException | None = None
+        self.is_done = self.has_failed = False
+        self._error: BaseException | None = None
         self._work = [work]  # until run() or withdraw() takes it
         self._listeners: list[Callable[[], object]] = []
         self._finished = Bell()
@@ -148,7 +148,7 @@ class Job(Generic[T]):
         try:
             self._result = self._call.run(work)
         except BaseException as error:
-            self.error = error
+            self._error, self.has_failed = error, True
         self.is_done = True
         self._finished.ring()
         self._notify()
@@ -166,9 +166,13 @@ class Job(Generic[T]):
         return self.is_done
 
     def result(self) -> T:
-        if self.error:
-            raise self.error
-        return self._result
+        """Call it once. A kept error would form a cycle with the caller's frames, and keep its client open."""
+        try:
+            if self._error:
+                raise self._error
+            return self._result
+        finally:
+            self._error = None
 
     def _notify(self) -> None:
         while listener := take(self._listeners):

@@ -153,7 +153,7 @@ class Feed:
 
 def _abandon(search: Job[_Subscription | None]) -> None:
     def disconnect() -> None:
-        if not search.error and (subscription := search.result()):
+        if not search.has_failed and (subscription := search.result()):
             subscription.connection.close()
 
     search.cancel()

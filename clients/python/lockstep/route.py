@@ -58,14 +58,15 @@ class Attempts:
 
     def __init__(self, given: list[str]) -> None:
         self._given = given
-        self._troubles: dict[str, Exception] = {}
+        self._troubles: dict[str, str] = {}  # an exception would keep its frames, and so the client
+        self._refuses: dict[str, bool] = {}
         self._pause = 0.0
 
     def failed(self, address: str, why: Exception) -> None:
         """Raises Refused if no member can be expected to admit this client."""
         if address not in self._troubles or not isinstance(why, Expired):  # the last attempt is cut short
-            self._troubles[address] = why
-        if all([isinstance(self._troubles.get(each), NotAdmitted) for each in {*self._given, *self._troubles}]):
+            self._troubles[address], self._refuses[address] = str(why), isinstance(why, NotAdmitted)
+        if all([self._refuses.get(each) for each in {*self._given, *self._troubles}]):
             raise Refused(str(self)) from None
 
     def pause(self, deadline: float) -> bool:
