@@ -124,6 +124,25 @@ class Network(GroupCase):
         added = client.apply("add", who="ann", amount=1)
         self.assertEqual(until(lambda: watch.poll(0)).value, added)
 
+    def test_rare_polls_report_a_present_outage_and_no_past_one(self) -> None:
+        self.found(1)
+        client = self.client()
+        watch = client.watch()
+        next(watch)
+        self.kill(1)
+        client.timeout = 0.2
+
+        def poll_and_pause() -> None:
+            watch.poll(0)
+            time.sleep(0.6)
+
+        until(lambda: is_unavailable(poll_and_pause))
+        until(lambda: not is_unavailable(poll_and_pause))
+        self.start(1)
+        added = client.with_timeout(60).apply("add", who="ann", amount=1)
+        until(lambda: watch._feed._search.is_done)
+        self.assertEqual(watch.poll(60).value, added)
+
     def test_a_watch_at_a_member_without_a_leader_says_so(self) -> None:
         self.found(2)
         client = self.client()

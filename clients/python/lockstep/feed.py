@@ -69,6 +69,9 @@ class Feed:
         self._search: Job[_Subscription | None] | None = None
         self._idle: list[_Subscription] = []  # at most one, and none while it is read: an interrupt may tear a frame
         self._attempts = Attempts(self._route.given)  # since a stream has last worked
+        self._lost_at = 0.0  # when the search began, or was last reported
+        self._trials: set[str] = set()  # the members that were asked for a stream since then
+        self._is_hopeful = False  # during a member's first trial
         self._turn = 0
         self._has_met_older = False  # a member without RESUME_WATCH
         self._is_closed = False
@@ -101,9 +104,21 @@ class Feed:
             self._attempts = Attempts(self._route.given)
             self._idle.append(subscription)
 
+    def report_outage(self, timeout: float) -> None:
+        """Raises Unavailable if the search is overdue. The search goes on, so that no report is of a past outage."""
+        if (search := self._search) and not search.is_done and not self._is_hopeful and not self.is_closed():
+            self._raise_if_overdue(timeout)
+
+    def _raise_if_overdue(self, timeout: float) -> None:
+        if time.monotonic() >= self._lost_at + timeout and self._attempts.has_tried(self._route.known()):
+            attempts, self._attempts = self._attempts, Attempts(self._route.given)
+            self._lost_at, self._trials = time.monotonic(), set()
+            raise Unavailable(f"the watch has reached no member in time ({attempts})")
+
     def _await_search(self, start: Position, deadline: float, timeout: float) -> _Subscription | None:
         if not self._search:
-            self._search = Job(lambda: self._find(start, time.monotonic() + timeout)).start()
+            self._lost_at, self._trials = time.monotonic(), set()
+            self._search = Job(lambda: self._find(start, timeout)).start()
             if start.after is None and self._turn == 0:  # even a short first poll fixes where the watch begins
                 deadline = max(deadline, time.monotonic() + CHECK_SECONDS)
         if not self._search.wait(deadline) or self.is_closed():
@@ -111,12 +126,11 @@ class Feed:
         search, self._search = self._search, None
         return search.result()
 
-    def _find(self, start: Position, deadline: float) -> _Subscription | None:
+    def _find(self, start: Position, timeout: float) -> _Subscription | None:
         while self._attempts.pause(math.inf) and not self.is_closed():
+            if not self._search:  # it has got no thread of its own
+                self._raise_if_overdue(timeout)
             known = self._route.known()
-            if time.monotonic() >= deadline and self._attempts.has_tried(known):
-                attempts, self._attempts = self._attempts, Attempts(self._route.given)
-                raise Unavailable(f"the watch has reached no member in time ({attempts})")
             address = known[self._turn % len(known)]
             try:
                 return self._subscribe(self._route.connect(address, math.inf), start)
@@ -138,6 +152,8 @@ class Feed:
             if start.group and connection.group not in (0, start.group):
                 start = replace(start, after=None)
             resumes = 0 != start.group == connection.group and not self._has_met_older
+            self._is_hopeful = connection.address not in self._trials
+            self._trials.add(connection.address)
             return _Subscription(connection, RESUME_WATCH if resumes else WATCH, start)
         except BaseException:
             connection.close()
@@ -148,6 +164,7 @@ class Feed:
             raise Refused(str(why)) from None
         self._has_met_older |= isinstance(why, Failure) and why.cause == UNKNOWN_METHOD
         self._turn += 1
+        self._is_hopeful = False
         self._attempts.failed(address, why)
 
 

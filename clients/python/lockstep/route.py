@@ -80,7 +80,7 @@ class Attempts:
         return self._troubles.keys() >= set(addresses)
 
     def __str__(self) -> str:
-        return "; ".join(f"{where}: {why}" for where, why in self._troubles.items())
+        return "; ".join(f"{where}: {why}" for where, why in self._troubles.copy().items())
 
 
 class Route:

@@ -109,6 +109,7 @@ class Watch:
                 return None
             until = min(deadline, time.monotonic() + _POLL_SECONDS)
             self._feed.advance(self._batch.end, self._add, until, self._timeout())
+            self._feed.report_outage(self._timeout())
         self.close()
         return None
 
