@@ -13,6 +13,7 @@ import socket
 import unittest
 from collections.abc import Awaitable, Callable
 from typing import Any
+from unittest import mock
 
 from group import SOURCE, GroupCase, until
 from harness import HOST, PORTS
@@ -51,6 +52,17 @@ class Asyncio(GroupCase):
                 if len(changes) == 500:
                     await watch.close()
         self.assertEqual(changes, list(range(1, 501)))
+
+    @with_client
+    async def test_a_backlog_needs_no_thread_and_no_wait(self, client: Any) -> None:
+        watch = client.watch(after=(await client.read_at("get", who="ann")).index)
+        added = [await client.apply("add", who="ann", amount=1) for _ in range(50)]
+        with mock.patch("_thread.start_new_thread", wraps=_thread.start_new_thread) as start:
+            changes = [await anext(watch)]
+            start.reset_mock()
+            changes += [await watch.poll(0) for _ in added[1:]]
+        self.assertEqual(([each.value for each in changes], start.call_count), (added, 0))
+        await watch.close()
 
     @with_client
     async def test_a_cancelled_wait_loses_no_change(self, client: Any) -> None:

@@ -20,8 +20,6 @@ from .process import this_process
 from .route import ANY_SHAPE, PROPOSE, READ, STALE_READ
 from .watch import Change, Gap, Watch
 
-_PEEK_SECONDS = 1.0  # so long a thread outlasts a watch's cancelled wait
-
 
 class AsyncClient(BaseClient):
     """Like Client, with calls that are awaited. Tasks and event loops may share it.
@@ -93,7 +91,7 @@ class AsyncWatch:
 
     def __init__(self, watch: Watch) -> None:
         self._watch = watch
-        self._peeks: dict[object, Job[Change | Gap | None]] = {}  # by process, since no thread survives a fork
+        self._fetches: dict[object, Job[None]] = {}  # by process, since no thread survives a fork
 
     def __aiter__(self) -> AsyncWatch:
         return self
@@ -115,17 +113,25 @@ class AsyncWatch:
         self._watch.close()
 
     async def poll(self, timeout: float) -> Change | Gap | None:
-        """As Watch.poll(). The thread only looks at the next change, which is removed after the last suspension."""
-        deadline, process = time.monotonic() + max(timeout, 0.001), this_process()
+        """As Watch.poll(). The thread only fetches changes. One is removed after the last suspension."""
+        deadline, process, is_late = time.monotonic() + timeout, this_process(), False
+        await asyncio.sleep(0)  # a backlog must not starve other tasks
         while not self._watch._feed.is_closed():
-            if process not in self._peeks:
-                self._peeks[process] = Job(functools.partial(self._watch._peek, _PEEK_SECONDS)).start()
-            peek = self._peeks[process]
-            await _wait(peek, deadline - time.monotonic())
-            if peek.is_done and self._peeks.get(process) is peek and self._peeks.pop(process).result():
+            fetch = self._fetches.get(process)
+            if fetch and fetch.is_done:
+                self._fetches.pop(process).result()
+                if not self._watch._has_decoded():
+                    self._watch._report_outage()
+            elif not fetch and self._watch._has_decoded():
                 return self._watch.poll(0)
-            if time.monotonic() >= deadline:
+            elif is_late:
                 return None
+            else:
+                left = deadline - time.monotonic()
+                if not fetch:
+                    self._fetches[process] = Job(functools.partial(self._watch._prefetch, left)).start()
+                await _wait(self._fetches[process], left if fetch else math.inf)  # its own fetch ends in time
+                is_late = time.monotonic() >= deadline
         self._watch.close()
         return None
 

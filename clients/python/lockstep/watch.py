@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import struct
 import time
@@ -10,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from .errors import Refused
+from .errors import Error, Refused
 from .feed import Feed, Position
 from .process import PerProcess
 from .route import ANY_SHAPE
@@ -99,19 +100,49 @@ class Watch:
     def _peek(self, timeout: float) -> Change | Gap | None:
         deadline = time.monotonic() + max(timeout, 0.001)
         while not self._feed.is_closed():
-            if self._feed.parts is not (parts := self._client.parts()):  # after a fork
-                self._feed = Feed(parts)
-            if events := self._batch.events:
-                first = events[0]
-                events[0] = found = self._decode(first) if isinstance(first, _Undecoded) else first
-                return found
+            self._follow_fork()
+            if self._batch.events:
+                return self._decoded(0)
             if time.monotonic() >= deadline:
                 return None
-            until = min(deadline, time.monotonic() + _POLL_SECONDS)
-            self._feed.advance(self._batch.end, self._add, until, self._timeout())
-            self._feed.report_outage(self._timeout())
+            self._advance(deadline)
+            self._report_outage()
         self.close()
         return None
+
+    def _prefetch(self, timeout: float) -> None:
+        """Waits briefly, and decodes all that has arrived, so that an AsyncWatch needs one thread for many changes."""
+        self._follow_fork()
+        if not self._batch.events:
+            self._advance(time.monotonic() + max(timeout, 0.001))
+        if self._batch.events:
+            self._decoded(0)
+            with contextlib.suppress(Error):  # it recurs after the changes before it
+                while self._advance(0):
+                    pass
+                for at in range(len(self._batch.events)):
+                    self._decoded(at)
+
+    def _has_decoded(self) -> bool:
+        return bool(self._batch.events) and not isinstance(self._batch.events[0], _Undecoded)
+
+    def _follow_fork(self) -> None:
+        if self._feed.parts is not (parts := self._client.parts()):
+            self._feed = Feed(parts)
+
+    def _advance(self, deadline: float) -> bool:
+        """Returns whether an item has come."""
+        before = self._batch
+        self._feed.advance(before.end, self._add, min(deadline, time.monotonic() + _POLL_SECONDS), self._timeout())
+        return self._batch is not before
+
+    def _report_outage(self) -> None:
+        self._feed.report_outage(self._timeout())
+
+    def _decoded(self, at: int) -> Change | Gap:
+        event = self._batch.events[at]
+        self._batch.events[at] = found = self._decode(event) if isinstance(event, _Undecoded) else event
+        return found
 
     def _decode(self, change: _Undecoded) -> Change:
         announced, deadline = self._feed.parts.announced, time.monotonic() + self._timeout()
@@ -123,7 +154,7 @@ class Watch:
         return Change(change.index, change.topic, value)
 
     def _add(self, item: Bytes, group: int) -> None:
-        found: deque[Change | Gap | _Undecoded] = deque()
+        found = self._batch.events.copy()
         at, index = 0, self._batch.end.after
         try:
             while at < len(item):
