@@ -1,5 +1,6 @@
 """The Python client with slow name servers, silent addresses, renewed certificates, pauses and outages."""
 
+import os
 import shutil
 import signal
 import socket
@@ -142,6 +143,18 @@ class Network(GroupCase):
         added = client.with_timeout(60).apply("add", who="ann", amount=1)
         until(lambda: watch._feed._search.is_done)
         self.assertEqual(watch.poll(60).value, added)
+
+    def test_the_time_between_polls_counts_after_an_unanswered_probe(self) -> None:
+        self.found(1)
+        watch = self.client().watch()
+        next(watch)
+        (subscription,) = watch._feed._idle
+        self.members[1].send_signal(signal.SIGSTOP)
+        os.waitpid(self.members[1].pid, os.WUNTRACED)
+        until(lambda: watch.poll(0) or subscription.connection._has_probed)
+        subscription.connection._checked -= 60  # as after a long pause
+        watch.poll(2)
+        self.assertEqual(watch._feed._idle, [])
 
     def test_a_watch_at_a_member_without_a_leader_says_so(self) -> None:
         self.found(2)

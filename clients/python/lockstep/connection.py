@@ -137,6 +137,9 @@ class Connection:
         self._write(wire.encode_frame(frame), deadline)
 
     def receive(self, deadline: float) -> Frame:
+        if self._has_probed:  # the time between two polls counts in full, since the answer would be waiting
+            before, self._checked = self._checked, time.monotonic()
+            self._quiet += self._checked - before
         while (frame := self._take_answer()) is None:
             if self._quiet >= _PROBE_SECONDS and not self._has_probed:  # a live member answers, however busy it is
                 self._has_probed = True
