@@ -57,6 +57,20 @@ multiprocessing.get_context('fork').Process(target=work).start()
         printed = self.run_with_client("atexit.register(lambda: (next(it.watch()), print(add())))")
         self.assertEqual([int(printed)], self.ended())
 
+    def test_background_work_that_survives_a_fork_ends(self) -> None:  # as the greenlets of gevent do
+        script = """
+import signal
+watch, session = it.watch(), it._parts().session
+if os.fork() == 0:
+    signal.alarm(60)
+    print(watch._feed._find(watch._batch.end, 60), flush=True)
+    session._expiry = 0.1
+    session._keep(0)
+else:
+    print(os.wait()[1])
+"""
+        self.assertEqual(self.run_with_client(script), "None\n0\n")
+
     def test_parent_and_children_get_every_change_while_other_threads_call(self) -> None:
         script = """
 watch, session = it.watch('ann'), add(who='bob')

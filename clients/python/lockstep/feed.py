@@ -127,7 +127,7 @@ class Feed:
         return search.result()
 
     def _find(self, start: Position, timeout: float) -> _Subscription | None:
-        while self._attempts.pause(math.inf) and not self.is_closed():
+        while self._attempts.pause(math.inf) and not self.is_closed() and not self._route.is_inherited():
             if not self._search:  # it has got no thread of its own
                 self._raise_if_overdue(timeout)
             known = self._route.known()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+import os
 import random
 import ssl
 import time
@@ -89,6 +90,7 @@ class Route:
     def __init__(self, cluster: bytes, given: list[str], tls: ssl.SSLContext | None) -> None:
         self.given = given
         self.is_closed = False
+        self._process = os.getpid()
         self._cluster = cluster
         self._tls = tls
         self._names = Names()
@@ -113,6 +115,10 @@ class Route:
     def close(self) -> None:
         self.is_closed = True
         self._idle.close()
+
+    def is_inherited(self) -> bool:
+        """Background work ends then. Under gevent it survives a fork."""
+        return self._process != os.getpid()
 
     def known(self) -> list[str]:
         return self._known

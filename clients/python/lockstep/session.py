@@ -131,6 +131,8 @@ class Session:
     def _keep(self, tried: float) -> None:
         pause = self._expiry / 3
         while not self._stopping.wait(max(self._lease.confirmed, tried) + pause - time.monotonic()):
+            if self._route.is_inherited():
+                break
             if time.monotonic() >= self._lease.confirmed + pause:
                 tried = time.monotonic()
                 Job(self._send_keepalive).start()
