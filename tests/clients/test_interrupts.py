@@ -194,6 +194,14 @@ class Interrupts(GroupCase):
                     self.assertTrue(stays_after(3))
                 self.assertFalse(stays_after(1))
 
+    def test_other_errors_of_a_handler_are_not_taken_for_the_clients_own(self) -> None:
+        self.it.shape()
+        places = {"lockstep.values.encode": ValueError, "lockstep.values.decode": ValueError}
+        for place, kind in [*places.items(), ("socket.socket.send", OSError)]:
+            with self.subTest(place), mock.patch(place, side_effect=[kind("of the program"), AssertionError]):
+                self.assertRaisesRegex(kind, "of the program", self.it.read, "get", who="ann")
+        self.assertRaises(Unavailable, self.client(["unix:" + "long" * 99], timeout=0.1).shape)
+
     def test_a_handler_may_call_the_client_that_it_has_suspended(self) -> None:
         seen, answers = set(), []
 

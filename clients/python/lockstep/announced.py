@@ -9,7 +9,7 @@ from typing import Any
 from . import values
 from .errors import Error, Refused
 from .route import ANY_SHAPE, Route
-from .shapes import Service, Shape
+from .shapes import Mismatch, Service, Shape
 from .wire import Bytes
 
 
@@ -34,8 +34,8 @@ class Announced:
         return found
 
     def decode(self, service: Service, part: Callable[[Service], Shape | None], data: Bytes, deadline: float) -> Any:
-        """Asks for the types again if `data` has more than `service` describes. Raises ValueError."""
-        with contextlib.suppress(ValueError):
+        """Asks for the types again if `data` has more than `service` describes. Raises Mismatch."""
+        with contextlib.suppress(Mismatch):
             value, has_more = self._decode(part(service), data)
             if not has_more:
                 return value
@@ -45,5 +45,5 @@ class Announced:
 
     def _decode(self, shape: Shape | None, data: Bytes) -> tuple[Any, bool]:
         if shape is None:
-            raise ValueError("the service announces no type for it")
+            raise Mismatch("the service announces no type for it")
         return values.decode(shape, data, self._decoding)

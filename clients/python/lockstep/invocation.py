@@ -11,7 +11,7 @@ from .connection import printable
 from .errors import AnswerLost, Refused, Rejected
 from .process import Parts
 from .route import ANY_SHAPE, PROPOSE, SHAPE, STALE_READ, NotInShape
-from .shapes import Request, Service, Shape
+from .shapes import Mismatch, Request, Service, Shape
 from .wire import MAX_PAYLOAD_BYTES, Bytes
 
 _ANSWERED, _UNKNOWN_REQUEST, _REJECTED = b"\0", b"\1", b"\2"
@@ -43,9 +43,9 @@ class Invocation:
                 continue
             try:
                 request, data = self._encode(service, sorts)
-            except ValueError:
+            except Mismatch as error:
                 if is_fresh:
-                    raise
+                    raise ValueError(str(error)) from None
                 continue
             if refused and (request.number, data) in refused:
                 continue
@@ -61,9 +61,9 @@ class Invocation:
         request = service.find("apply" if self.method == PROPOSE else "read", name)
         try:
             return request, values.encode(request.value, self.value, str(name), sorts)
-        except ValueError as error:
+        except Mismatch as error:
             if str(error).startswith(f"{name} has no field 'timeout'"):
-                raise ValueError(f"{error}. For a time limit, write with_timeout(seconds).{request.use}(...)") from None
+                raise Mismatch(f"{error}. For a time limit, write with_timeout(seconds).{request.use}(...)") from None
             raise
 
     def _send(self, number: bytes, data: bytes) -> tuple[Bytes, int]:
@@ -88,9 +88,9 @@ class Invocation:
                 reason = decode(lambda it: it.rejection, result[6:end]) if result[1:2] != b"\0" else None
                 raise Rejected(printable(result[end:]), reason)
             if result[:1] != _ANSWERED:
-                raise ValueError("its first byte is unknown")
+                raise Mismatch("its first byte is unknown")
             return decode(lambda it: it.find(request.use, request.number).answer, result[1:])
-        except ValueError as error:
+        except Mismatch as error:
             if request.use == "apply":
                 raise AnswerLost(f"the command was applied, but its answer cannot be decoded: {error}") from None
             raise Refused(f"the answer cannot be decoded: {error}") from None

@@ -18,7 +18,7 @@ from .connection import Connection, Failure, NotAdmitted, parse_address
 from .errors import AnswerLost, Error, OutcomeUnknown, Overloaded, Refused, Unavailable
 from .idle import IdleConnections
 from .names import Names
-from .shapes import parse_shape
+from .shapes import Mismatch, parse_shape
 from .stream import Expired, Silent
 from .wire import Bytes, Malformed, Pieces, pieces_of
 
@@ -226,7 +226,7 @@ class Route:
         try:
             view = values.decode(_GROUP_VIEW, reply)[0]
             members: dict[int, str] = {node: at for node, at in dict(view["members"]).items() if _is_address(at)}
-        except (ValueError, KeyError):
+        except (Mismatch, KeyError):
             raise Malformed("its view of the group is malformed") from None
         self._known = list(dict.fromkeys([*self.given, *members.values()]))
         connection.has_leader = view["leader"] != 0
@@ -291,7 +291,7 @@ def _group_at(connection: Connection, deadline: float) -> tuple[int, int] | None
         if failure.cause in (UNKNOWN_METHOD, HANDLER):
             return None
         raise ConnectionRefusedError(str(failure)) from None
-    except (ValueError, KeyError):
+    except (Mismatch, KeyError):
         raise Malformed("its view of itself is malformed") from None
 
 

@@ -10,6 +10,10 @@ _ATOM = re.compile(r"bool|char|string|void|[iu](8|16|32|64)|f(32|64)")
 _WITH_ONE_PART = re.compile(r"optional|list|set|time|ns|[1-9]\d*/[1-9]\d*s|array\d+")
 
 
+class Mismatch(ValueError):
+    """A request or a value does not fit the types. Another ValueError may be from a signal handler."""
+
+
 @dataclass(eq=False)
 class Shape:
     """A type. One that contains itself is among its own parts."""
@@ -98,16 +102,16 @@ class Service:
                     self.requests.append(Request(use, int(number), name, shape, parse_shape(answer)))
 
     def find(self, use: str, wanted: str | int) -> Request:
-        """Finds a request by its name or number. Raises ValueError unless there is exactly one."""
+        """Finds a request by its name or number. Raises Mismatch unless there is exactly one."""
         if wanted is None or isinstance(wanted, bool):  # they would equal no name, and the numbers 0 and 1
-            raise ValueError(f"a request has a name or a number, not {wanted!r}")
+            raise Mismatch(f"a request has a name or a number, not {wanted!r}")
         named = [each for each in self.requests if wanted in (each.name or None, each.number)]
         found = [each for each in named if each.use == use]
         if len(found) == 1:
             return found[0]
         if found:
-            raise ValueError(f"several requests are called {wanted!r}: use a number of {[it.number for it in found]}")
+            raise Mismatch(f"several requests are called {wanted!r}: use a number of {[it.number for it in found]}")
         if named:
-            raise ValueError(f"the request {wanted!r} is for {named[0].use}(), not for {use}()")
+            raise Mismatch(f"the request {wanted!r} is for {named[0].use}(), not for {use}()")
         known = ", ".join(each.name or str(each.number) for each in self.requests if each.use == use)
-        raise ValueError(f"the service has no request {wanted!r} for {use}(); it has: {known or 'none'}")
+        raise Mismatch(f"the service has no request {wanted!r} for {use}(); it has: {known or 'none'}")

@@ -145,8 +145,8 @@ class Stream:
 
 
 def _from_system(error: OSError) -> ConnectionError:
-    """No socket here has a timeout, so one without a number is from a signal handler, and must reach the caller."""
-    if isinstance(error, (TimeoutError, InterruptedError)) and error.errno is None:
+    """An error without a number is from a signal handler, and must reach the caller. Python has one of its own."""
+    if error.errno is None and not isinstance(error, ssl.SSLError) and str(error) != "AF_UNIX path too long":
         raise error
     return ConnectionError(str(error))
 

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence, Set
 from typing import Any, NamedTuple
 
 from . import caller, plain, times
-from .shapes import Shape
+from .shapes import Mismatch, Shape
 
 _NUMBERS = {
     kind: struct.Struct("<" + code)
@@ -49,12 +49,12 @@ def _row_format(kind: str, count: int) -> str:
 
 
 def encode(shape: Shape, value: Any, path: str = "the value", sorts: bool = True) -> bytes:
-    """Raises ValueError, or warns; both name the wrong part. Unless it `sorts`, sets and maps keep their order."""
+    """Raises Mismatch, or warns; both name the wrong part. Unless it `sorts`, sets and maps keep their order."""
     encoder = _Encoder(sorts)
     try:
         pieces, _ = (encoder.request if shape.kind == "struct" else encoder.value)(shape, value, path)
     except RecursionError:
-        raise ValueError(f"{path} is nested too deeply") from None
+        raise Mismatch(f"{path} is nested too deeply") from None
     for text in encoder.warnings.values():
         caller.warn(text)
     return b"".join(pieces)
@@ -66,14 +66,14 @@ class Decoding(NamedTuple):
 
 
 def decode(shape: Shape, data: bytes | memoryview, how: Decoding = Decoding()) -> tuple[Any, bool]:
-    """Returns the value, and whether it has fields that `shape` lacks. Raises ValueError."""
+    """Returns the value, and whether it has fields that `shape` lacks. Raises Mismatch."""
     decoder = _Decoder(memoryview(data), how)
     try:
         value = decoder.fields(shape) if shape.kind == "struct" else decoder.value(shape)
     except RecursionError:
-        raise ValueError("the value is nested too deeply") from None
+        raise Mismatch("the value is nested too deeply") from None
     if decoder.left():
-        raise ValueError(f"{decoder.left()} bytes follow the value")
+        raise Mismatch(f"{decoder.left()} bytes follow the value")
     return value, decoder.has_skipped
 
 
@@ -92,16 +92,16 @@ def _comparable(key: Any) -> Any:
     return bytes(key) if isinstance(key, memoryview) else key
 
 
-def _wrong(path: str, wanted: str, value: Any) -> ValueError:
+def _wrong(path: str, wanted: str, value: Any) -> Mismatch:
     shown = type(value).__name__
     with contextlib.suppress(ValueError):  # an int may have too many digits
         shown = f"{value!r:.60}"
-    return ValueError(f"{path} must be {wanted}, not {shown}")
+    return Mismatch(f"{path} must be {wanted}, not {shown}")
 
 
 def _count(count: int, path: str) -> bytes:
     if count >> 32:
-        raise ValueError(f"{path} is too large")
+        raise Mismatch(f"{path} is too large")
     return _COUNT.pack(count)
 
 
@@ -159,7 +159,7 @@ def _string(value: Any, path: str) -> _Encoded:
             data = text.encode("utf-8", "surrogateescape")
         else:
             data = plain.flat(text) if isinstance(text, memoryview) else plain.bytes_of(text)
-    except ValueError:
+    except UnicodeError:
         data = None
     if data is None:
         raise _wrong(path, "a str or bytes", value)
@@ -211,13 +211,13 @@ class _Encoder:
         labels = _labels(shape)
         for name in given:
             if name not in labels:
-                raise ValueError(f"{path} has no field {name!r}; it has: {', '.join(labels) or 'none'}")
+                raise Mismatch(f"{path} has no field {name!r}; it has: {', '.join(labels) or 'none'}")
         while labels and labels[-1] not in given:
             labels.pop()
         parts = []
         for name, part in zip(labels, shape.parts):
             if name not in given and part.kind != "optional":
-                raise ValueError(f"{path}.{name} is missing; only optional fields and the last ones may be left out")
+                raise Mismatch(f"{path}.{name} is missing; only optional fields and the last ones may be left out")
             parts.append(self.value(part, given.get(name), f"{path}.{name}"))
         return _joined(b"", parts)
 
@@ -257,7 +257,7 @@ class _Encoder:
             wanted = "a datetime with a time zone" if is_time else 'a timedelta, or a text such as "10s"'
             try:
                 made = _number(kind, value, path)
-            except ValueError:
+            except Mismatch:
                 raise _wrong(path, wanted, value) from None
             if value != 0 and shape not in self.warnings:
                 field = re.sub(r"\[\d+]", "[]", path)  # Python shows and remembers each distinct text
@@ -268,7 +268,7 @@ class _Encoder:
             raise _wrong(path, f"a multiple of {times.name_of(unit)}", value)
         try:
             return _number(kind, count.numerator if count.denominator == 1 else count, path)
-        except ValueError:
+        except Mismatch:
             raise _wrong(path, f"in the range of {kind} at a unit of {times.name_of(unit)}", value) from None
 
     def _list(self, shape: Shape, value: Any, path: str) -> _Encoded:
@@ -368,18 +368,18 @@ class _Decoder:
 
     def _take(self, size: int) -> memoryview:
         if size > self.left():
-            raise ValueError("the value ends early")
+            raise Mismatch("the value ends early")
         self._at += size
         return self._data[self._at - size : self._at]
 
     def _count(self) -> int:
         count = int.from_bytes(self._take(4), "little")
         if count > self.left():
-            raise ValueError("the value ends early")
+            raise Mismatch("the value ends early")
         return count
 
     def _choice(self, count: int) -> int:
         at = self._take(1)[0]
         if at >= count:
-            raise ValueError(f"the alternative {at} is unknown")
+            raise Mismatch(f"the alternative {at} is unknown")
         return at

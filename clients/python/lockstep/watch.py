@@ -15,6 +15,7 @@ from .errors import Error, Refused
 from .feed import Feed, Position
 from .process import PerProcess
 from .route import ANY_SHAPE
+from .shapes import Mismatch
 from .wire import Bytes, Malformed
 
 _CHANGE, _GAP, _PROGRESS = range(3)
@@ -149,7 +150,7 @@ class Watch:
         service = announced.last or announced.fetch(ANY_SHAPE, deadline)
         try:
             value = announced.decode(service, lambda types: types.change, change.data, deadline)
-        except ValueError as error:
+        except Mismatch as error:
             raise Refused(f"cannot decode a change of record {change.index}: {error}") from None
         return Change(change.index, change.topic, value)
 
