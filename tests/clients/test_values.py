@@ -171,6 +171,7 @@ class Values(unittest.TestCase):
             ("tuple<bool,u8,f32>", [numpy.True_, numpy.array(5), numpy.float16(0.5)], [True, 5, 0.5]),
             ("list<string>", [numpy.str_("a"), array.array("B", b"b"), memoryview(b"c-d")[::2]], ["a", "b", "cd"]),
             ("string", memoryview(numpy.array([0x6261], "<u2")), "ab"),
+            ("list<string>", [array.array("b", b"a"), numpy.array([[97, 98], [99, 100]], "u1").T], ["a", "acbd"]),
             ("list<array2<u8>>", numpy.array([[1, 2], [3, 4]], "u1").T, [[1, 3], [2, 4]]),
             ("list<i16>", array.array("i", [-1, 2]), [-1, 2]),
             ("set<list<u8>>", [b"\2", [numpy.int8(1), 3], bytearray()], [[], [1, 3], [2]]),

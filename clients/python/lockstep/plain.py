@@ -30,13 +30,18 @@ def scalar_of(value: Any) -> Any:
 
 
 def bytes_of(value: Any) -> memoryview | None:
-    """A view of a row of bytes. None for other values, even if they expose their memory."""
+    """A view of an array of single bytes. None for other values, even if they expose their memory."""
     try:
         view = memoryview(value)
     except (TypeError, ValueError):
         return None
-    is_row = view.ndim == 1 and view.format.lstrip("@=<>!") in ("B", "c")
-    return flat(view) if is_row and not is_numpy_time(value) else None
+    return view if view.ndim and view.itemsize == 1 and not is_numpy_time(value) else None
+
+
+def row_of(value: Any, formats: tuple[str, ...]) -> memoryview | None:
+    """As bytes_of(), for one dimension and these formats of `struct`."""
+    view = bytes_of(value)
+    return flat(view) if view is not None and view.ndim == 1 and view.format.lstrip("@=<>!") in formats else None
 
 
 def flat(view: memoryview) -> memoryview:

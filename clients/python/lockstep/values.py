@@ -158,7 +158,8 @@ def _string(value: Any, path: str) -> _Encoded:
         if isinstance(text, str):
             data = text.encode("utf-8", "surrogateescape")
         else:
-            data = plain.flat(text) if isinstance(text, memoryview) else plain.bytes_of(text)
+            view = text if isinstance(text, memoryview) else plain.bytes_of(text)
+            data = None if view is None else plain.flat(view)
     except UnicodeError:
         data = None
     if data is None:
@@ -273,7 +274,7 @@ class _Encoder:
 
     def _list(self, shape: Shape, value: Any, path: str) -> _Encoded:
         kind, length = shape.parts[0].kind, _length(shape)
-        view = plain.bytes_of(value) if kind in _BYTES else None
+        view = plain.row_of(value, ("B", "c")) if kind in _BYTES else None
         if view is not None and length in (None, len(view)):
             return [_count(len(view), path) if length is None else b"", view], view
         items = _elements(shape, value, path, length)
