@@ -230,6 +230,13 @@ class Values(unittest.TestCase):
                 self.assertTrue(got == payload)
                 self.assertLess(peak, 1.2 * size)
 
+    def test_signed_bytes_are_copied_once_and_keep_their_order(self) -> None:
+        size, shape = 1 << 18, parse_shape("list<i8>")
+        for given in bytes(size), numpy.zeros(size, "i1"):
+            self.assertLess(with_peak_bytes(lambda: values.encode(shape, given))[1], 1.2 * size)
+        self.assertEqual(received("set<list<i8>>", [b"\1", [0], b"\xff", b""]), [[], [-1], [0], [1]])
+        self.assertRaises(ValueError, encode, "list<i8>", numpy.array([255], "u1"))
+
     def test_a_struct_may_be_shorter_or_longer_than_its_shape(self) -> None:
         data = bytes.fromhex(encode("{inner:{a:u8,b:u8},c:u8}", {"inner": {"a": 1, "b": 2}, "c": 3}))
         self.assertEqual(values.decode(parse_shape("{inner:{a:u8},c:u8}"), data), ({"inner": {"a": 1}, "c": 3}, True))

@@ -89,7 +89,9 @@ def _comparable(key: Any) -> Any:
     """Compares as the value does in C++."""
     if isinstance(key, list):
         return tuple(map(_comparable, key))
-    return bytes(key) if isinstance(key, memoryview) else key
+    if isinstance(key, memoryview):
+        return tuple(key) if key.format == "b" else bytes(key)
+    return key
 
 
 def _wrong(path: str, wanted: str, value: Any) -> Mismatch:
@@ -116,10 +118,20 @@ def _sequence(value: Any, path: str, length: int | None = None) -> Sequence[Any]
     return items
 
 
+def _is_binary(value: Any) -> bool:
+    return isinstance(value, (bytes, bytearray)) or (isinstance(value, memoryview) and value.format == "B")
+
+
+def _byte_row(kind: str, value: Any) -> memoryview | None:
+    """The memory of `value`, if that is the encoding of its elements."""
+    if kind == "i8" and (view := plain.row_of(value, ("B",) if _is_binary(value) else ("b",))):
+        return view.cast("b")
+    return plain.row_of(value, ("B", "c")) if kind in _BYTES else None
+
+
 def _elements(shape: Shape, value: Any, path: str, length: int | None = None) -> Sequence[Any]:
-    is_binary = isinstance(value, (bytes, bytearray)) or (isinstance(value, memoryview) and value.format == "B")
-    if is_binary and any(part.kind not in (*_BYTES, "i8") for part in shape.parts):  # each byte would become a number
-        raise _wrong(path, "a list", value)
+    if _is_binary(value) and any(part.kind not in (*_BYTES, "i8") for part in shape.parts):
+        raise _wrong(path, "a list", value)  # or each byte would become a number
     return _sequence(value, path, length)
 
 
@@ -274,7 +286,7 @@ class _Encoder:
 
     def _list(self, shape: Shape, value: Any, path: str) -> _Encoded:
         kind, length = shape.parts[0].kind, _length(shape)
-        view = plain.row_of(value, ("B", "c")) if kind in _BYTES else None
+        view = _byte_row(kind, value)
         if view is not None and length in (None, len(view)):
             return [_count(len(view), path) if length is None else b"", view], view
         items = _elements(shape, value, path, length)
