@@ -59,7 +59,7 @@ class Call:
 
 
 def check_cancellation() -> None:
-    if Call.current().is_cancelled:
+    if (call := _current.get()) and call.is_cancelled:
         raise Cancelled
 
 
@@ -67,6 +67,8 @@ class Claims(dict[Call, T]):
     """What each call holds, in the order of arrival."""
 
     def valid(self) -> list[tuple[Call, T]]:
+        if not self:
+            return []
         for call in self.copy():
             if call.is_over():
                 with contextlib.suppress(KeyError):

@@ -130,7 +130,8 @@ class Connection:
         payload = (struct.pack("<III", method, limit_ms, credit), *wire.pieces_of(arguments))
         *prefixes, last = wire.encode_header(REQUEST, call_id, *payload), *payload
         self._write(b"".join([*prefixes, last[:_CHUNK_BYTES]]), deadline)
-        self._write(memoryview(last)[_CHUNK_BYTES:], deadline)
+        if len(last) > _CHUNK_BYTES:
+            self._write(memoryview(last)[_CHUNK_BYTES:], deadline)
         return call_id
 
     def send(self, frame: Frame, deadline: float) -> None:
@@ -158,7 +159,9 @@ class Connection:
 
     def _take_frame(self) -> Frame | None:
         size = wire.frame_size(self._received)
-        if not _CHUNK_BYTES < size <= len(self._received):
+        if size > len(self._received):
+            return None
+        if size <= _CHUNK_BYTES:
             return wire.take_frame(self._received)
         whole, self._received = self._received, self._received[size:]  # a large frame keeps the buffer
         return wire.decode_frame(memoryview(whole)[:size])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Hashable
 from dataclasses import dataclass, field
 
 _WORD = re.compile(r"[^{}<>,: \n]*")
@@ -89,6 +90,7 @@ class Service:
     def __init__(self, text: str) -> None:
         self.text = text
         self.requests: list[Request] = []
+        self._found: dict[tuple[str, str | int], Request] = {}
         self.change: Shape | None = None
         self.rejection: Shape | None = None
         for line in text.split("\n"):
@@ -103,8 +105,13 @@ class Service:
 
     def find(self, use: str, wanted: str | int) -> Request:
         """Finds a request by its name or number. Raises Mismatch unless there is exactly one."""
-        if wanted is None or isinstance(wanted, bool):  # they would equal no name, and the numbers 0 and 1
+        if wanted is None or isinstance(wanted, bool) or not isinstance(wanted, Hashable):  # True would equal 1
             raise Mismatch(f"a request has a name or a number, not {wanted!r}")
+        if (use, wanted) not in self._found:
+            self._found[use, wanted] = self._search(use, wanted)
+        return self._found[use, wanted]
+
+    def _search(self, use: str, wanted: str | int) -> Request:
         named = [each for each in self.requests if wanted in (each.name or None, each.number)]
         found = [each for each in named if each.use == use]
         if len(found) == 1:

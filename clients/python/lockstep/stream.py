@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import select
 import selectors
 import socket
 import ssl
@@ -152,10 +153,16 @@ def _from_system(error: OSError) -> ConnectionError:
 
 
 def _ready(sockets: Iterable[socket.socket], event: int, wait: float) -> list[socket.socket]:
-    with getattr(selectors, "PollSelector", selectors.SelectSelector)() as selector:
-        for each in sockets:
-            selector.register(each.fileno(), event, each)
-        return [key.data for key, _ in selector.select(wait)]
+    by_number = {each.fileno(): each for each in sockets}
+    if hasattr(select, "poll"):  # much cheaper than a selector
+        poller = select.poll()
+        for number in by_number:
+            poller.register(number, select.POLLIN if event == EVENT_READ else select.POLLOUT)
+        return [by_number[number] for number, _ in poller.poll(wait * 1000)]
+    with selectors.SelectSelector() as selector:
+        for number in by_number:
+            selector.register(number, event)
+        return [by_number[key.fd] for key, _ in selector.select(wait)]
 
 
 def close_inherited() -> None:

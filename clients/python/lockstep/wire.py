@@ -48,6 +48,8 @@ def pieces_of(data: Pieces) -> tuple[bytes, ...]:
 
 
 def _check(*pieces: Bytes) -> bytes:
+    if len(pieces) == 1:
+        return int(xxhash.xxh3_64_intdigest(pieces[0])).to_bytes(8, "little")
     state = xxhash.xxh3_64()
     for each in pieces:
         state.update(each)
