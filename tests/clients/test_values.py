@@ -166,7 +166,8 @@ class Values(unittest.TestCase):
             ("variant<u8,gift_card:{code:u8}>", GiftCard(1), {"gift_card": {"code": 1}}),
             ("map<{code:string},u8>", {GiftCard(b"b"): 1, GiftCard("a"): 2}, [[{"code": "a"}, 2], [{"code": "b"}, 1]]),
             ("{a:optional<u8>,b:u8,c:optional<u8>}", {"b": 1}, {"a": None, "b": 1}),
-            ("{a:optional<u8>}", {}, {}),
+            ("{a:optional<u8>}", values.NO_FIELDS, {}),
+            ("{a:u8}", {}, {}),
             ("tuple<set<u8>,string>", [{Color.RED, 1}, Color.BLUE], [[1, 2], "blue"]),
             ("tuple<bool,u8,f32>", [numpy.True_, numpy.array(5), numpy.float16(0.5)], [True, 5, 0.5]),
             ("list<string>", [numpy.str_("a"), array.array("B", b"b"), memoryview(b"c-d")[::2]], ["a", "b", "cd"]),
@@ -184,9 +185,10 @@ class Values(unittest.TestCase):
 
     def test_a_bare_count_or_no_field_works_and_warns_once_at_the_callers_line(self) -> None:
         for shape, value, data, text in [
-            ("{lease:ns<u8>}", {"lease": 10}, "0a", "it.lease has no unit, and counts in 1 ns: give a timedelta"),
-            ("array2<time<1/1s<u8>>>", [numpy.int64(1), 2], "0102", "it[] has no unit, and counts in 1 s"),
-            ("{who:string}", {}, "", "it is given no field"),
+            ("{lease:ns<u8>}", {"lease": 10}, "0a", "it.lease has no unit, so 1 means 1 ns: give a timedelta"),
+            ("array2<time<1/1s<u8>>>", [numpy.int64(1), 2], "0102", "it[] has no unit, so 1 means 1 s"),
+            ("60/1s<u8>", 2, "02", "so 1 means 1 minute:"),
+            ("{who:string}", values.NO_FIELDS, "", "it is given no field"),
         ]:
             with self.subTest(shape), warnings.catch_warnings(record=True) as seen:
                 warnings.simplefilter("default", UserWarning)
@@ -202,6 +204,10 @@ class Values(unittest.TestCase):
             pool.submit(caller.on_behalf_of.set, here)
             pool.submit(encode, "ns<u8>", 1).result()
         self.assertEqual((seen.filename, seen.lineno), (__file__, line))
+
+    def test_a_warning_points_past_the_event_loop(self) -> None:
+        for package in "asyncio", "uvloop":
+            self.assertEqual(eval("find()", {"__package__": package, "find": caller.calling_line}).file, __file__)
 
     def test_a_received_time_is_a_number_that_keeps_its_unit(self) -> None:
         shape = "tuple<ns<i64>,1/1s<f64>,time<1/1s<i64>>,ns<f32>>"
@@ -226,8 +232,8 @@ class Values(unittest.TestCase):
                 for given in payload, bytearray(payload), memoryview(payload), numpy.frombuffer(payload, "u1"):
                     data, peak = with_peak_bytes(lambda: values.encode(shape, {1: GiftCard(given)}))
                     self.assertLess(peak, 1.2 * size)
-                got, peak = with_peak_bytes(lambda: values.decode(shape, data, values.Decoding(as_bytes=True))[0][1]["code"])
-                self.assertTrue(got == payload)
+                got, peak = with_peak_bytes(lambda: values.decode(shape, data, values.Decoding(as_bytes=True))[0])
+                self.assertTrue(got[1]["code"] == payload)
                 self.assertLess(peak, 1.2 * size)
 
     def test_signed_bytes_are_copied_once_and_keep_their_order(self) -> None:

@@ -25,7 +25,7 @@ on_behalf_of: ContextVar[Line | None] = ContextVar("on_behalf_of", default=None)
 def calling_line() -> Line:
     """The innermost line outside this package. For a call that is a task of its own, that line runs the event loop."""
     frame = sys._getframe()
-    while frame.f_back and frame.f_globals.get("__package__") in (__package__, "asyncio"):
+    while frame.f_back and frame.f_globals.get("__package__") in (__package__, "asyncio", "uvloop"):
         frame = frame.f_back
     return Line(frame.f_code.co_filename, frame.f_lineno, frame.f_globals)
 

@@ -14,7 +14,7 @@ from .connection import parse_address
 from .invocation import Invocation, Reading
 from .process import Parts, PerProcess
 from .route import ANY_SHAPE, PROPOSE, READ, STALE_READ
-from .values import Decoding
+from .values import NO_FIELDS, Decoding
 from .watch import Watch
 
 NO_VALUE: Any = object()
@@ -69,7 +69,7 @@ class BaseClient:
                 raise TypeError("a dataclass is the request and its value: give no other value")
             wanted, value = type(request), request
         if value is NO_VALUE:
-            return Invocation(self._parts(), method, wanted, fields, time.monotonic() + self.timeout)
+            return Invocation(self._parts(), method, wanted, fields or NO_FIELDS, time.monotonic() + self.timeout)
         limit = fields.pop("timeout", None)
         if fields:
             raise TypeError("give either one value or fields")

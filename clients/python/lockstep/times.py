@@ -14,6 +14,7 @@ from .plain import is_numpy
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 _UNITS = {name: Fraction(1, 1000**power) for power, name in enumerate("s ms us ns ps fs as".split())}
 _UNITS.update(m=Fraction(60), h=Fraction(3600), d=Fraction(86400), w=Fraction(7 * 86400))
+_WORDS = {"m": "minute", "h": "hour", "d": "day", "w": "week"}
 _TEXT = re.compile(r"(-?[0-9]{1,40}(?:\.[0-9]{1,40})?) *(ns|us|ms|s|m|h|d)")
 
 
@@ -68,7 +69,7 @@ def unit_of(kind: str) -> Fraction:
 
 
 def name_of(unit: Fraction) -> str:
-    return next((f"1 {name}" for name, each in _UNITS.items() if each == unit), f"{unit} s")
+    return next((f"1 {_WORDS.get(name, name)}" for name, each in _UNITS.items() if each == unit), f"{unit} s")
 
 
 def seconds_in(value: Any, is_time: bool) -> Fraction | None:

@@ -20,6 +20,8 @@ _NUMBERS = {
 _COUNT = _NUMBERS["u32"]
 _BYTES = ("u8", "char")
 
+NO_FIELDS: Mapping[str, Any] = {}  # of a call that names only its request. Unlike an explicit {}, it may be a mistake
+
 
 def _is_duration(shape: Shape) -> bool:
     return shape.kind == "ns" or "/" in shape.kind
@@ -186,7 +188,7 @@ class _Encoder:
 
     def request(self, shape: Shape, value: Any, path: str) -> _Encoded:
         made = self._fields(shape, value, path)
-        if not made[1] and any(part.kind != "optional" for part in shape.parts):
+        if value is NO_FIELDS and any(part.kind != "optional" for part in shape.parts):
             self.warnings[shape] = f"{path} is given no field, so all have their defaults: {', '.join(_labels(shape))}"
         return made
 
@@ -274,7 +276,7 @@ class _Encoder:
                 raise _wrong(path, wanted, value) from None
             if value != 0 and shape not in self.warnings:
                 field = re.sub(r"\[\d+]", "[]", path)  # Python shows and remembers each distinct text
-                self.warnings[shape] = f"{field} has no unit, and counts in {times.name_of(unit)}: give {wanted}"
+                self.warnings[shape] = f"{field} has no unit, so 1 means {times.name_of(unit)}: give {wanted}"
             return made
         count = seconds / unit
         if count.denominator != 1 and not kind.startswith("f"):
