@@ -71,6 +71,14 @@ class Calls(GroupCase):
             client._parts().announced.adopt(b"apply 2 fill:{bytes:u32} list<u8>")
             self.assertEqual(client.apply("fill", bytes=2), answer)
 
+    def test_durations_and_times_may_arrive_with_their_units(self) -> None:
+        self.found(1)
+        client = self.client(units=True)
+        sample = client.read(FIRST_SAMPLE + 5, value=[0] * 4)["sample"]
+        self.assertEqual([each.total_seconds() for each in sample["value"]], [1.500000001, 120, 0.25, 1_700_000_000])
+        self.assertIsInstance(sample["value"][3], lockstep.Time)
+        self.assertTrue(client.read(FIRST_SAMPLE + 5, sample)["is_equal"])
+
     def test_a_large_string_is_copied_once(self) -> None:
         self.found(1)
         script = f"""
