@@ -37,6 +37,7 @@ class Ctl(GroupCase):
     def test_a_slow_name_server_only_delays_a_command(self) -> None:
         self.found(1)
         self.environment["LD_PRELOAD"] = os.path.abspath(os.environ["LOCKSTEP_BIN"] + "/libslow_names.so")
+        self.assertTrue(os.path.exists(self.environment["LD_PRELOAD"]))  # or a real name server would be asked
         by_name = self.addresses[0].replace(":", ".invalid:")
         self.assertEqual(self.output(*self.ctl_command("read", "get", '{"who": "ann"}', at=by_name)), "0\n")
 
