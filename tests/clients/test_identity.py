@@ -6,6 +6,7 @@ import signal
 import struct
 import time
 from typing import Any
+from unittest import mock
 
 from group import GroupCase, main, until
 import lockstep
@@ -61,6 +62,8 @@ class Identity(GroupCase):
     def test_a_client_does_not_return_to_the_group_before_a_recovery(self) -> None:
         self.found(1)
         client = self.client()
+        with mock.patch("lockstep.route._group_at", return_value=(0, 1)):  # as just before the group has an id
+            client.apply("add", who="ann", amount=0)
         client.apply("add", who="ann", amount=1)
         self.kill(1)
         shutil.copytree(self.root / "sample-1", self.root / "old")

@@ -249,7 +249,8 @@ class Route:
 
     def _borrow(self, address: str, deadline: float) -> Connection:
         while connection := self._idle.take():
-            if connection.address == address and connection.group == self._group and connection.is_reusable():
+            is_of_group = connection.group == self._group and not connection.lacks_group  # it may have one by now
+            if connection.address == address and is_of_group and connection.is_reusable():
                 return connection
             connection.close()
         connection = self.connect(address, deadline)
