@@ -33,4 +33,12 @@ cd "$build"
 for library in one two; do ./linked shared $library || fail "the linked library '$library' differs"; done
 ./exporting shared plugin ./libplugin.so || fail "a plugin differs from a program that exports its symbols"
 ./plain isolated plugin ./libplugin.so || fail "a plugin's errc differs from that of a program without exports"
+for library in scripted symbolic; do
+  ./exporting isolated $library ./lib$library.so || fail "the errc of '$library', which hides its symbols, differs"
+done
+python3 - <<'END' || fail "two plugins of a program without lockstep differ"
+import ctypes, sys
+arguments = (ctypes.c_char_p * 4)(b"", b"shared", b"plugin", b"./libplugin.so")
+sys.exit(ctypes.CDLL("./libhosted.so", ctypes.RTLD_GLOBAL).main(len(arguments), arguments))
+END
 echo "libraries and plugins agree with their program"

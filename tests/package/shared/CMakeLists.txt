@@ -1,4 +1,4 @@
-# A program, two shared libraries and a plugin, each with its own copy of lockstep. See ../shared_libraries.sh.
+# A program, two shared libraries and plugins, each with its own copy of lockstep. See ../shared_libraries.sh.
 cmake_minimum_required(VERSION 3.24)
 project(shared LANGUAGES CXX)
 
@@ -13,16 +13,20 @@ add_link_options(LINKER:--no-undefined,--no-as-needed,--fatal-warnings)
 link_libraries(lockstep::tls $<TARGET_NAME_IF_EXISTS:lockstep_compiled_blocks> ${CMAKE_DL_LIBS})
 
 add_library(probe OBJECT probe.cpp)
-set_target_properties(probe PROPERTIES POSITION_INDEPENDENT_CODE ON)
 add_library(main OBJECT main.cpp)
+set_target_properties(probe main PROPERTIES POSITION_INDEPENDENT_CODE ON)
 
-foreach(library IN ITEMS one two plugin)
+foreach(library IN ITEMS one two plugin scripted symbolic)
   add_library(${library} SHARED entry.cpp $<TARGET_OBJECTS:probe>)
   target_compile_definitions(${library} PRIVATE ENTRY=${library})
 endforeach()
+file(WRITE "${CMAKE_BINARY_DIR}/scripted.map" "{ global: scripted; local: *; };")
+target_link_options(scripted PRIVATE LINKER:--version-script=scripted.map)
+target_link_options(symbolic PRIVATE LINKER:-Bsymbolic,--exclude-libs=ALL)
 foreach(program IN ITEMS linked exporting plain)
   add_executable(${program} $<TARGET_OBJECTS:main> $<TARGET_OBJECTS:probe>)
 endforeach()
+add_library(hosted SHARED $<TARGET_OBJECTS:main> $<TARGET_OBJECTS:probe>)  # the program, as a plugin of another
 target_link_libraries(linked PRIVATE one two)
 set_target_properties(exporting PROPERTIES ENABLE_EXPORTS ON)
 

@@ -36,18 +36,19 @@ awaitable<void> compare(real::env& env, const probe& own, const probe& other) {
 
 }  // namespace
 
-int main(int /*argc*/, char** argv) {
-  void* const library = ::dlopen(argv[3], RTLD_NOW | RTLD_LOCAL);
+[[gnu::visibility("default")]] int main(int /*argc*/, char** argv) {
+  void* const library = ::dlopen(argv[3], RTLD_NOW | RTLD_LOCAL | RTLD_NODELETE);
   void* const entry = library ? ::dlsym(library, argv[2]) : nullptr;
   if (!entry) {
     std::cerr << ::dlerror() << '\n';
     return 1;
   }
   const probe& other = *reinterpret_cast<const probe* (*)()>(entry)();
+  ::dlclose(library);
   const error_code code = other.codes.at("timed_out");
   expect(code == errc::timed_out && std::error_code(code) == errc::timed_out && code != errc::closed, "an errc");
   expect(os_error(code.value()) != errc::timed_out, "an errno with the value of an errc");
-  if (std::string_view(argv[1]) == "isolated") return faults;
+  if (std::string_view(argv[1]) == "isolated") return other.append_alone() + faults;
   const int status = run([&](real::env& env) { return compare(env, *own_probe(), other); });
   return status + faults;
 }

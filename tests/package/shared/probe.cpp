@@ -2,6 +2,7 @@
 
 #include <lockstep/log.hpp>
 #include <lockstep/rpc/status.hpp>
+#include <lockstep/run.hpp>
 #include <lockstep/service/context.hpp>
 #include <lockstep/sim/disk.hpp>
 #include <lockstep/sim/process.hpp>
@@ -40,6 +41,8 @@ awaitable<std::uint64_t> append(real::env& env) {
   co_return at.index;
 }
 
+awaitable<void> only_append(real::env& env) { (void)co_await append(env); }
+
 }  // namespace
 
 const probe* own_probe() {
@@ -67,6 +70,7 @@ const probe* own_probe() {
       .unique_number = [] { return sim::detail::unique_number(); },
       .cached_bytes = [] { return detail::block_cache::kept_bytes(); },
       .wait_registry = wait_registry,
-      .append = append};
+      .append = append,
+      .append_alone = [] { return run(only_append); }};
   return &own;
 }

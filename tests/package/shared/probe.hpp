@@ -22,6 +22,8 @@ struct probe {
   const void* (*wait_registry)(lockstep::real::env&);
   /// Appends a record to the log "shared.log". @return its index.
   lockstep::awaitable<std::uint64_t> (*append)(lockstep::real::env&);
+  /// The same with an io_context and an environment of its own. @return an exit code.
+  int (*append_alone)();
 };
 
 [[gnu::visibility("hidden")]] const probe* own_probe();
