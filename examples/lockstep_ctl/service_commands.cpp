@@ -5,6 +5,7 @@
 #include "kit/json/json_input.hpp"
 #include "kit/logging.hpp"
 #include "kit/value_argument.hpp"
+#include "kit/watch_outage.hpp"
 
 namespace lockstep::ctl {
 
@@ -24,9 +25,7 @@ raft::client_options client_options_of(const arguments& given) {
   options.members = given.endpoints;
   options.connection.connect_timeout = member_limit;
   options.watch_patience = given.timeout;
-  options.on_watch_outage = [](const replicated::watch_outage& it) {
-    spdlog::log(it.is_over ? spdlog::level::info : spdlog::level::warn, "{}", escape(it.text));
-  };
+  options.on_watch_outage = examples::log_watch_outage;
   return options;
 }
 

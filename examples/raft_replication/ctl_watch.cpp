@@ -1,6 +1,7 @@
 // raft_ctl watch: prints a key's changes from any reachable endpoint.
 #include "kit/kv/kv_codec.hpp"
 #include "kit/output.hpp"
+#include "kit/watch_outage.hpp"
 #include "raft_replication/ctl.hpp"
 #include "raft_replication/protocol.hpp"
 #include "raft_replication/tables.hpp"
@@ -42,9 +43,7 @@ raft::client_options options_of(const ctl_command& command) {
   made.connection.rpc.silence_limit = 2s;
   made.connection.on_change = report;
   made.watch_patience = command.timeout;
-  made.on_watch_outage = [](const replicated::watch_outage& it) {
-    spdlog::log(it.is_over ? spdlog::level::info : spdlog::level::warn, "{}", examples::escape(it.text));
-  };
+  made.on_watch_outage = examples::log_watch_outage;
   return made;
 }
 

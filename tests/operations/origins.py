@@ -73,11 +73,10 @@ ORIGINS: dict[tuple[str, str], list[Origin]] = {
     ("kit/operators.cpp", "it.is_trouble"): [
         Origin("include/lockstep/service/operator_rule.hpp", r'warn\("|why = who')
     ],
-    ("lockstep_ctl/service_commands.cpp", "it.is_over"): OUTAGE,
+    ("kit/watch_outage.hpp", "it.is_over"): OUTAGE,
     ("lockstep_ctl/service_commands.cpp", '"{}", escape(text)'): [
         Origin("examples/kit/json/json_values.cpp", r"warn_\(fmt")
     ],
-    ("raft_replication/ctl_watch.cpp", "it.is_over"): OUTAGE,
     ("cityhall/node_program.cpp", '"{}", text'): [],
     ("cityhall/node.hpp", "event.text"): SERVER_EVENTS,
     ("cityhall/replica.hpp", "event.text"): SHIPPING,

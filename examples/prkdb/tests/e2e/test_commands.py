@@ -30,6 +30,19 @@ class Commands(Test):
         self.assertEqual([line.split("\t")[0] for line in watch.stdout], [first, second, third])
         self.assertIn(leader.address, follower.cli("put", "order", "1", "{}", code=3))
 
+    def test_a_watch_reports_an_outage_and_its_end(self):
+        leader, log = self.leader(), self.root / "watch.log"
+        leader.cli("put", "order", "1", "{}")
+        words = "watch", "order", "--since", "0", "--limit", "2", "--addr", leader.address
+        watch = self.spawn(BIN / "prkdb", *words, log=log)
+        self.assertIn("{}", watch.stdout.readline())
+        leader.kill()
+        until(lambda: "; retrying" in log.read_text())
+        leader.start()
+        leader.cli("put", "order", "2", "{}")
+        self.assertEqual(watch.wait(60), 0)
+        self.assertIn("the watch has resumed", log.read_text())
+
     def test_mistakes_have_their_exit_codes(self):
         leader = self.leader("--collection", "order")
         other = Node(self, "other")

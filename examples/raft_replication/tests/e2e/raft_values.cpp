@@ -141,15 +141,19 @@ TEST(raft_values, keys_are_listed_exported_and_imported) {
 
 // --- watching
 
+void wait_until_it_watches(raft_group& group, process& watching) {
+  for (int i = 0; watching.out().line_count() == 0 && i < 300; ++i) {
+    EXPECT_EQ(group.ctl({"put", "city", "begun"}).code, 0);
+    (void)watching.out().try_wait_for("", 0, 100ms);
+  }
+}
+
 TEST(raft_watching, goes_round_the_endpoints_while_all_nodes_are_restarted) {
   raft_group group(3);
   group.start_all();
   (void)group.leader(all_three);
   process watching(ctl_argv(group.endpoints(), {"watch", "city"}));
-  for (int i = 0; watching.out().line_count() == 0 && i < 300; ++i) {
-    EXPECT_EQ(group.ctl({"put", "city", "begun"}).code, 0);
-    (void)watching.out().try_wait_for("", 0, 100ms);
-  }
+  wait_until_it_watches(group, watching);
   for (int round = 0; round < 2; ++round) {
     for (const raft_group::id each : all_three) {
       group.node(each).signal(SIGTERM);
@@ -166,15 +170,25 @@ TEST(raft_watching, goes_round_the_endpoints_while_all_nodes_are_restarted) {
   EXPECT_EQ(watching.wait_exit(), 0) << watching.describe();
 }
 
+TEST(raft_watching, reports_an_outage_and_its_end) {
+  raft_group group(1);
+  group.start_all();
+  EXPECT_EQ(group.ctl({"put", "city", "begun"}).code, 0);
+  process watching(ctl_argv(group.endpoints(), {"watch", "city"}));
+  wait_until_it_watches(group, watching);
+  group.node(1).signal(SIGTERM);
+  EXPECT_EQ(group.node(1).wait_exit(), 0);
+  (void)watching.err().wait_for("no member serves the watch: ");
+  group.start(1);
+  (void)watching.err().wait_for("the watch has resumed");
+}
+
 TEST(raft_watching, leaves_a_frozen_endpoint_and_prints_the_missed_changes) {
   raft_group group(3);
   group.start_all();
   (void)group.leader(all_three);
   process watching(ctl_argv(group.endpoints(), {"watch", "city"}));
-  for (int i = 0; watching.out().line_count() == 0 && i < 300; ++i) {
-    EXPECT_EQ(group.ctl({"put", "city", "begun"}).code, 0);
-    (void)watching.out().try_wait_for("", 0, 100ms);
-  }
+  wait_until_it_watches(group, watching);
   group.node(1).signal(SIGSTOP);
   EXPECT_EQ(raft_group::ctl_at(group.address(2) + "," + group.address(3), {"put", "city", "meanwhile"}).code, 0);
   (void)watching.out().wait_for("^city -> meanwhile$");
