@@ -4,45 +4,8 @@
 # test runs.
 # Usage: check.sh LEDGER SIMULATED_LEDGER
 set -eu
-ledger=$1
-scratch=$(mktemp -d)
-trap 'kill $(cat "$scratch"/*.pid) 2>/dev/null || true; rm -rf "$scratch"' EXIT
-cd "$scratch"
-
-fail() {
-  echo "$*" >&2
-  tail ./*.errors >&2
-  exit 1
-}
-begin() { # ID
-  rm -f "$1.socket"
-  timeout 300 "$ledger" "$1" 2>"$1.errors" &
-  echo $! >"$1.pid"
-}
-end() { # ID
-  pkill -9 -P "$(cat "$1.pid")"
-  wait "$(cat "$1.pid")" 2>/dev/null || true # it holds its directory until then
-}
-expect() { # BALANCE ARGUMENT...
-  wanted=$1
-  shift
-  got=$(timeout 60 "$ledger" "$@" 2>&1) || true
-  [ "$got" = "$wanted" ] || fail "ledger $*: expected '$wanted', got '$got'"
-}
-sql() { # ID STATEMENT
-  python3 -c 'import sqlite3, sys
-for row in sqlite3.connect(sys.argv[1], timeout=60, isolation_level=None).execute(sys.argv[2]): print(*row)' \
-    "ledger-$1.db" "$2"
-}
-eventually() { # COMMAND...
-  for _ in $(seq 600); do
-    if "$@"; then return 0; fi
-    sleep 0.1
-  done
-  fail "never true: $*"
-}
-has_balance() { [ "$(timeout 60 "$ledger" "$1" 0)" = "$2" ]; }
-has_stored() { [ "$(sql "$1" "select sum(amount) from entries where who = '$2'")" = "$3" ]; }
+# shellcheck source=examples/ledger/nodes.sh
+. "$(dirname "$0")/nodes.sh"
 
 for id in 1 2; do begin $id; done
 expect "ledger: no funds" ann -1
