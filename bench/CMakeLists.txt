@@ -1,7 +1,7 @@
 # bench/*.cpp        into lockstep_bench (Google Benchmark); append.cpp and ship.cpp also into programs of their own
 # bench/groups/*.cpp, bench/raft/*.cpp, bench/sequencer/*.cpp
 #                    into lockstep_bench_groups, _raft and _sequencer, programs of their own since they start processes
-# bench/service/     lockstep_bench_service, where SQLite is installed, and lockstep_bench_empty_service;
+# bench/service/     lockstep_bench_service, where SQLite is installed, lockstep_bench_empty_service and _store;
 #                    lockstep_bench_overload runs in the simulator; commands.cpp is built by its script
 # bench/peers/*.cpp  into lockstep_bench_peers, where RocksDB and LevelDB are installed
 # bench/syncs/       lockstep_bench_syncs, where liburing is installed
@@ -61,6 +61,11 @@ endif()
 
 add_executable(lockstep_bench_empty_service service/empty.cpp)
 target_link_libraries(lockstep_bench_empty_service PRIVATE lockstep_compiled)
+
+if(TARGET lockstep_examples_load)
+  add_executable(lockstep_bench_store service/store.cpp)
+  target_link_libraries(lockstep_bench_store PRIVATE lockstep_examples_load lockstep_examples_common)
+endif()
 
 add_executable(lockstep_bench_overload service/overload.cpp)
 target_include_directories(lockstep_bench_overload PRIVATE "${PROJECT_SOURCE_DIR}/tests/support")

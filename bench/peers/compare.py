@@ -15,6 +15,7 @@ sys.path += [str(BENCH), str(BENCH / "prkdb")]
 
 from contests import Contest, Setting, contests
 from instructions import count_instructions, counts_text
+from workloads import workloads
 
 
 def spread(ratios: list[float]) -> str:
@@ -40,7 +41,7 @@ def main() -> None:
 
     os.environ["PATH"] = f"{given.peers.resolve()}{os.pathsep}{os.environ['PATH']}"
     setting = Setting(given.programs.resolve(), given.peers.resolve(), given.seconds)
-    chosen = [each for each in contests(setting) if re.search(given.filter, each.name)]
+    chosen = [each for each in (*contests(setting), *workloads(setting)) if re.search(given.filter, each.name)]
     counts = re.search(given.filter, "instructions")
     if not chosen and not counts:
         parser.error("--filter matches no row")

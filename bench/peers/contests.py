@@ -135,8 +135,8 @@ class Setting:
 
     def etcd(self, loads: list[Load], distant: bool = False) -> list[Measured]:
         with self.running(ALL["etcd"], distant) as group:
-            leader = addresses(until(lambda: [port for port in group.ports if group.leads(port)]))[0]
-            return [output_of(*self.go_program(each.in_flight), f"-rate={each.rate}", "etcd", leader) for each in loads]
+            words = "etcd", *addresses(group.ports)
+            return [output_of(*self.go_program(each.in_flight), f"-rate={each.rate}", *words) for each in loads]
 
     def raft_block(self, clients: int) -> float:
         load = f"--sync --clients={clients} --bytes={VALUE_BYTES} --seconds={self.seconds} --rounds=1 --output=json"

@@ -36,9 +36,9 @@ func schedule() <-chan time.Time {
 	return due
 }
 
-// measure calls write in a loop for each client, and prints the rate and the latencies in microseconds as JSON. A
-// failed write ends the program.
-func measure(write func() error) {
+// measure calls request in a loop for each client, and prints the rate and the latencies in microseconds as JSON. A
+// failed request ends the program.
+func measure(request func(client int) error) {
 	begin := time.Now
 	if *rate != 0 {
 		due := schedule()
@@ -46,11 +46,11 @@ func measure(write func() error) {
 	}
 	var lock sync.Mutex
 	var latencies []time.Duration
-	for range *clients {
+	for client := range *clients {
 		go func() {
 			for {
 				began := begin()
-				check(write())
+				check(request(client))
 				lock.Lock()
 				latencies = append(latencies, time.Since(began))
 				lock.Unlock()
@@ -82,13 +82,15 @@ func check(err error) {
 func main() {
 	flag.Parse()
 	switch {
-	case flag.Arg(0) == "etcd" && flag.NArg() == 2:
-		loadEtcd(flag.Arg(1))
+	case flag.Arg(0) == "etcd" && flag.NArg() > 1:
+		loadEtcd(flag.Args()[1:])
+	case flag.Arg(0) == "etcd-watch" && flag.NArg() > 1:
+		watchEtcd(flag.Args()[1:])
 	case flag.Arg(0) == "raft" && flag.NArg() > 3:
 		runRaftNode(flag.Arg(1), flag.Arg(2), flag.Args()[3:])
 	case flag.Arg(0) == "relay" && flag.NArg() == 3:
 		relay(flag.Arg(1), flag.Arg(2), *oneWay)
 	default:
-		log.Fatal("usage: peers [FLAGS] etcd ENDPOINT | raft DIRECTORY ADDRESS MEMBER... | relay FROM TO")
+		log.Fatal("usage: peers [FLAGS] etcd|etcd-watch ENDPOINT... | raft DIRECTORY ADDRESS MEMBER... | relay FROM TO")
 	}
 }

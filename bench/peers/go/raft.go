@@ -51,5 +51,5 @@ func runRaftNode(directory, address string, members []string) {
 		}
 	}
 	value := make([]byte, *valueBytes)
-	measure(func() error { return node.Apply(value, 0).Error() })
+	measure(func(int) error { return node.Apply(value, 0).Error() })
 }
