@@ -178,11 +178,13 @@ class Setting:
     def aeron(self, loads: list[Load]) -> list[Measured]:
         """Aeron expects a core for each thread. Without them, its best way to idle depends on the load."""
 
-        def merit(load: Load, of: Measured) -> tuple[float, float]:
-            return min(of["rate"], 0.95 * load.rate or of["rate"]), -of["p99"]
+        def best(load: Load, runs: tuple[Measured, ...]) -> Measured:
+            rate = max(each["rate"] for each in runs)
+            fast = [each for each in runs if each["rate"] >= 0.95 * min(rate, load.rate or rate)]
+            return {key: min(each[key] for each in fast) for key in fast[0]} | {"rate": rate}
 
-        both = zip(*(self.aeron_idling(loads, how) for how in ("backoff", "sleep")))
-        return [max(each, key=partial(merit, load)) for load, each in zip(loads, both)]
+        by_load = zip(*(self.aeron_idling(loads, how) for how in ("backoff", "sleep", "yield")))
+        return list(map(best, loads, by_load))
 
     def aeron_idling(self, loads: list[Load], how: str) -> list[Measured]:
         classes, listed = self.peers / "aeron", ",".join(f"{each.in_flight}:{each.rate}" for each in loads)

@@ -1,5 +1,5 @@
 // A member of a three-node Aeron Cluster on loopback, or its client. The service answers each message with 8 bytes.
-//   AeronPeer 0|1|2|client PORT,PORT,PORT SHM IN_FLIGHT:RATE,... SIZE SECONDS backoff|sleep
+//   AeronPeer 0|1|2|client PORT,PORT,PORT SHM IN_FLIGHT:RATE,... SIZE SECONDS backoff|sleep|yield
 // A member uses five UDP ports from its own on, and syncs its log in the current folder. The client runs each
 // load in turn, and prints JSON. With a rate of 0 it sends as fast as it is answered.
 import io.aeron.ExclusivePublication;
@@ -42,6 +42,7 @@ public final class AeronPeer {
     return switch (idleKind) {
       case "backoff" -> new BackoffIdleStrategy(1, 5, 1_000, 1_000_000);
       case "sleep" -> new SleepingIdleStrategy(200_000);  // shorter sleeps of so many threads use up two cores
+      case "yield" -> new YieldingIdleStrategy();
       default -> throw new IllegalArgumentException(idleKind);
     };
   }
