@@ -24,7 +24,7 @@ import manual_pages
 import manual_plot
 from manual_results import PATH, ROOT, Results, Section
 
-HANG_SECONDS = 150  # for one round of one section, times --seconds if that is above 1
+HANG_SECONDS = 900  # for one round of one section, times --seconds if that is above 1
 
 
 class Hang(Exception):
@@ -122,7 +122,7 @@ def main() -> int:
     parser.add_argument("peers", type=Path, nargs="?", help="the folder with the programs built from peers/go/")
     parser.add_argument("--only", nargs="+", default=[], metavar="SECTION", help="measure these, and keep the others")
     parser.add_argument("--rounds", type=int, default=3, choices=range(1, 100), metavar="N", help="default: 3")
-    parser.add_argument("--seconds", type=float, default=1, help="duration of each load; default: 1")
+    parser.add_argument("--seconds", type=float, default=1, help="least duration of each load; default: 1")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--render", action="store_true", help="render the saved results, and measure nothing")
     mode.add_argument("--check", action="store_true", help="fail if a page or the plot differs from the saved results")

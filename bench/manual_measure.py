@@ -26,7 +26,7 @@ sys.path += [str(BENCH / folder) for folder in ("live_files", "peers", "prkdb")]
 import manual_results as rows
 import run
 from live_files import compare as live, synchronizers
-from peers.contests import Load, Measured, RaftNodes, Setting, output_of
+from peers.contests import HEADLINE_SECONDS, LATENCY_SECONDS, Load, Measured, RaftNodes, Setting, output_of
 from peers.instructions import count_instructions
 from prkdb import compare as databases
 from prkdb.systems import until
@@ -45,6 +45,9 @@ class Round:
     @property
     def setting(self) -> Setting:
         return Setting(self.programs, self.peers, self.seconds)
+
+    def lasting(self, least_seconds: float) -> Setting:
+        return Setting(self.programs, self.peers, max(self.seconds, least_seconds))
 
     def in_turns(self, sides: Iterable[Item]) -> list[Item]:
         """Reverses the order in every second round, so that no side always follows the other."""
@@ -92,7 +95,7 @@ def peers(now: Round) -> Samples:
 
 
 def remote(now: Round) -> Samples:
-    of, loads = now.setting, [Load(each) for each in rows.IN_FLIGHT]
+    of, loads = now.lasting(HEADLINE_SECONDS), [Load(each) for each in rows.IN_FLIGHT]
 
     def in_leader(rate: Callable[[int], float]) -> Callable[[list[Load]], list[Measured]]:
         return lambda chosen: [{"rate": rate(each.in_flight)} for each in chosen]
@@ -110,11 +113,11 @@ def remote(now: Round) -> Samples:
 
 
 def latency(now: Round) -> Samples:
-    of = Setting(now.programs, now.peers, 2 * now.seconds)
+    of = now.lasting(LATENCY_SECONDS)
     loads = [Load(1024, each) for each in rows.FIXED_RATES]
     systems: dict[str, Callable[[list[Load]], list[Measured]]] = {
         "etcd": of.etcd,
-        "raft_node": of.raft_node,
+        "raft_node": lambda chosen: [of.raft_node_with_snapshot(each) for each in chosen],
         "Aeron Cluster": of.aeron,
     }
     for name, measure in now.in_turns(systems.items()):
@@ -192,7 +195,8 @@ def prkdb(now: Round) -> Samples:
         with databases.running(name, now.programs) as system:
             databases.measure_load(system, now.seconds / 2, clients=64)  # warms up
             for row, clients in rows.DATABASE_LOADS.items():
-                yield f"prkdb/{name}/{row}", databases.measure_load(system, now.seconds, clients)["rate"]
+                seconds = max(now.seconds, HEADLINE_SECONDS)
+                yield f"prkdb/{name}/{row}", databases.measure_load(system, seconds, clients)["rate"]
             for row, lag in databases.measure_lag(system, now.seconds, rate=2000):
                 yield f"prkdb/{name}/lag, {row}", lag
             yield f"prkdb/{name}/failover, ms", databases.measure_failover(system)

@@ -13,7 +13,7 @@ from pathlib import Path
 BENCH = Path(__file__).resolve().parent.parent
 sys.path += [str(BENCH), str(BENCH / "prkdb")]
 
-from contests import Contest, Setting, contests
+from contests import HEADLINE_SECONDS, Contest, Setting, contests
 from instructions import count_instructions, counts_text
 from workloads import workloads
 
@@ -36,7 +36,7 @@ def main() -> None:
     parser.add_argument("peers", type=Path, help="the folder with the other systems' programs")
     parser.add_argument("--filter", default="", metavar="REGEX", help="only the rows that it matches, or `instructions`")
     parser.add_argument("--rounds", type=int, default=3, choices=range(1, 100), metavar="N")
-    parser.add_argument("--seconds", type=float, default=3, help="duration of each measurement of a group")
+    parser.add_argument("--seconds", type=float, default=HEADLINE_SECONDS, help="of each measurement of a group")
     given = parser.parse_args()
 
     os.environ["PATH"] = f"{given.peers.resolve()}{os.pathsep}{os.environ['PATH']}"

@@ -18,6 +18,9 @@ from systems import ALL, PORTS, System, until
 
 VALUE_BYTES = 256
 KEYS = 10_000
+SNAPSHOT_BYTES = 64 << 20  # raft_node's default
+HEADLINE_SECONDS = 10
+LATENCY_SECONDS = 12  # the members compare their states every 10 s
 ROUND_TRIP_MS = 30  # between distant nodes
 JAVA = """java --add-opens java.base/jdk.internal.misc=ALL-UNNAMED --add-opens java.base/java.util.zip=ALL-UNNAMED
     -Xmx512m -XX:+UseSerialGC -XX:-UsePerfData -Djava.net.preferIPv4Stack=true -Dagrona.disable.bounds.checks=true""".split()
@@ -58,6 +61,12 @@ class RaftNodes(System):
     def ctl(self, *arguments: object) -> Any:
         endpoints = ",".join(addresses(self.ports))
         return output_of(self.programs / "raft_ctl", "--endpoints", endpoints, "--timeout=30s", "-ojson", *arguments)
+
+    def measure(self, load: Load, keys: int, seconds: float) -> Measured:
+        flags = f"--clients {load.in_flight} --reads 0 --value-size {VALUE_BYTES} --keys {keys}"
+        flags += f" --duration={seconds * 1000:.0f}ms" + f" --rate {load.rate}" * (load.rate != 0)
+        report = self.ctl("bench", *flags.split())
+        return {"rate": report["ops_per_second"], **report["put"]["latency_us"]}
 
 
 class DistantRaftNodes(RaftNodes):
@@ -117,16 +126,22 @@ class Setting:
         return [str(self.peers / "peers"), f"-clients={clients}", f"-bytes={VALUE_BYTES}", f"-seconds={self.seconds}"]
 
     def raft_node(self, loads: list[Load], distant: bool = False) -> list[Measured]:
-        def measure(load: Load) -> Measured:
-            keys = min(KEYS, load.in_flight * (10 if distant else 1000))  # it writes and removes each of them too
-            flags = f"--clients {load.in_flight} --reads 0 --value-size {VALUE_BYTES} --keys {keys}"
-            flags += f" --duration={self.seconds * 1000:.0f}ms" + f" --rate {load.rate}" * (load.rate != 0)
-            report = group.ctl("bench", *flags.split())
-            return {"rate": report["ops_per_second"], **report["put"]["latency_us"]}
-
+        keys_a_client = 10 if distant else 1000  # the load writes and removes each key too
         with self.running(DistantRaftNodes if distant else RaftNodes, distant) as group:
             until(lambda: group.ctl("put", "ready", "yes"))
-            return [measure(each) for each in loads]
+            return [group.measure(each, min(KEYS, each.in_flight * keys_a_client), self.seconds) for each in loads]
+
+    def raft_node_with_snapshot(self, load: Load) -> Measured:
+        """Lowers the distance between snapshots if the load's rate is too low to cover the default one."""
+        distance = min(SNAPSHOT_BYTES, round(load.rate * self.seconds * VALUE_BYTES))
+
+        class Members(RaftNodes):
+            def command(self, port: int) -> list[str]:
+                return [*super().command(port), f"--snapshot-bytes={distance}"]
+
+        with self.running(Members) as group:
+            until(lambda: group.ctl("put", "ready", "yes"))
+            return dict(group.measure(load, KEYS, self.seconds))
 
     def empty_service(self, loads: list[Load]) -> list[Measured]:
         with self.running(EmptyService) as group:
