@@ -9,11 +9,13 @@ import re
 import statistics
 import sys
 from pathlib import Path
+from typing import Callable
 
 BENCH = Path(__file__).resolve().parent.parent
 sys.path += [str(BENCH), str(BENCH / "prkdb")]
 
 from contests import HEADLINE_SECONDS, Contest, Setting, contests
+from device_writes import device_writes_text
 from instructions import count_instructions, counts_text
 from workloads import workloads
 
@@ -34,7 +36,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("programs", type=Path, help="the folder with lockstep's programs and benchmarks")
     parser.add_argument("peers", type=Path, help="the folder with the other systems' programs")
-    parser.add_argument("--filter", default="", metavar="REGEX", help="only the rows that it matches, or `instructions`")
+    parser.add_argument("--filter", default="", metavar="REGEX", help="selects rows, `instructions` and `device writes`")
     parser.add_argument("--rounds", type=int, default=3, choices=range(1, 100), metavar="N")
     parser.add_argument("--seconds", type=float, default=HEADLINE_SECONDS, help="of each measurement of a group")
     given = parser.parse_args()
@@ -42,7 +44,11 @@ def main() -> None:
     os.environ["PATH"] = f"{given.peers.resolve()}{os.pathsep}{os.environ['PATH']}"
     setting = Setting(given.programs.resolve(), given.peers.resolve(), given.seconds)
     chosen = [each for each in (*contests(setting), *workloads(setting)) if re.search(given.filter, each.name)]
-    counts = re.search(given.filter, "instructions")
+    costs: dict[str, Callable[[], str]] = {
+        "instructions": lambda: counts_text(count_instructions(setting.programs)),
+        "device writes": lambda: device_writes_text(setting),
+    }
+    counts = [count for name, count in costs.items() if re.search(given.filter, name)]
     if not chosen and not counts:
         parser.error("--filter matches no row")
     rates: dict[str, list[tuple[float, float]]] = {each.name: [] for each in chosen}
@@ -52,8 +58,8 @@ def main() -> None:
             print(f"round {turn + 1}: {each.name}: {ours:,.0f} and {theirs:,.0f} a second", file=sys.stderr)
             rates[each.name].append((ours, theirs))
 
-    if counts:
-        print("\n" + counts_text(count_instructions(setting.programs)))
+    for count in counts:
+        print("\n" + count())
     if chosen:
         print("\n| lockstep | peer | load | lockstep, a second | peer, a second | ratio |\n|---|---|---|---|---|---|")
     for each in chosen:
