@@ -5,7 +5,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <cstring>
 #include <filesystem>
 #include <memory>
 #include <string>
@@ -105,7 +104,7 @@ std::size_t timed_rounds(std::size_t waiters) {
   return std::min(most, timed_bytes / log_format::record_bytes(durable_payload) / waiters);
 }
 
-// Each round makes one write of all payloads and one fdatasync, on a file of zeros.
+// Each round encodes a record for each waiter, and makes one write and one fdatasync, on a file of zeros.
 measurement durable_limit(std::size_t waiters) {
   constexpr std::size_t file_bytes = std::size_t{128} << 20;
   const std::string path = fixture("zeros", [](const std::string& unfinished) {
@@ -116,12 +115,8 @@ measurement durable_limit(std::size_t waiters) {
   });
   const descriptor file(path, O_WRONLY);
   payloads source(durable_payload);
-  std::vector<char> buffer(waiters * durable_payload);
   const auto round = [&] {
-    for (std::size_t i = 0; i < waiters; ++i) {
-      std::memcpy(buffer.data() + i * durable_payload, source.next().data(), durable_payload);
-    }
-    write_all(file.get(), buffer.data(), buffer.size());
+    write_records(file.get(), source, durable_payload, waiters);
     if (::fdatasync(file.get()) != 0) throw_errno("fdatasync");
   };
   const std::size_t rounds = timed_rounds(waiters);

@@ -19,12 +19,19 @@ namespace {
 
 void make_non_blocking(int fd) { ::fcntl(fd, F_SETFL, ::fcntl(fd, F_GETFL) | O_NONBLOCK); }
 
+std::size_t encode_frame(std::byte* to, std::uint64_t id, bytes_view payload) {
+  encode_frame_header(to, {1, frame_flag::none, id}, payload.size(), xxh3_64(payload));
+  std::memcpy(to + frame_header_bytes, payload.data(), payload.size());
+  return frame_header_bytes + payload.size();
+}
+
 // --- Echo
 
-// One side of a ping-pong with bare system calls: wait for the descriptor, read, write.
+// One side of a ping-pong with bare system calls: wait for the descriptor, read and verify, encode and write.
 class raw_side {
  public:
-  raw_side(int fd, std::size_t bytes) : fd_(fd), epoll_(::epoll_create1(EPOLL_CLOEXEC)), buffer_(bytes, 'x') {
+  raw_side(int fd, std::size_t bytes)
+      : fd_(fd), epoll_(::epoll_create1(EPOLL_CLOEXEC)), payload_(bytes), buffer_(frame_header_bytes + bytes) {
     make_non_blocking(fd);
     epoll_event wanted{};
     wanted.events = EPOLLIN;
@@ -32,6 +39,7 @@ class raw_side {
   }
 
   void send() {
+    encode_frame(buffer_.data(), 0, payload_);
     if (::send(fd_, buffer_.data(), buffer_.size(), MSG_NOSIGNAL) != static_cast<ssize_t>(buffer_.size())) {
       throw_errno("send");
     }
@@ -39,12 +47,13 @@ class raw_side {
 
   /// @return false at the end of the stream.
   bool receive() {
-    for (std::size_t got = 0; got < buffer_.size();) {
+    for (frame_view frame; decoder_.next(frame) != verdict::ok;) {
       epoll_event ready{};
       ::epoll_wait(epoll_.get(), &ready, 1, -1);
-      const ssize_t more = ::recv(fd_, buffer_.data() + got, buffer_.size() - got, 0);
+      const mutable_bytes room = decoder_.prepare();
+      const ssize_t more = ::recv(fd_, room.data(), room.size(), 0);
       if (more == 0) return false;
-      if (more > 0) got += static_cast<std::size_t>(more);
+      if (more > 0) decoder_.commit(static_cast<std::size_t>(more));
     }
     return true;
   }
@@ -52,7 +61,9 @@ class raw_side {
  private:
   int fd_;
   descriptor epoll_;
-  std::vector<char> buffer_;
+  std::vector<std::byte> payload_;
+  std::vector<std::byte> buffer_;
+  frame_decoder decoder_{1 << 20, chunk_bytes};
 };
 
 measurement raw_echo(std::size_t bytes) {
@@ -120,12 +131,6 @@ measurement channel_echo(std::size_t bytes) {
 }
 
 // --- Pipelined
-
-std::size_t encode_frame(std::byte* to, std::uint64_t id, bytes_view payload) {
-  encode_frame_header(to, {1, frame_flag::none, id}, payload.size(), xxh3_64(payload));
-  std::memcpy(to + frame_header_bytes, payload.data(), payload.size());
-  return frame_header_bytes + payload.size();
-}
 
 // The limit: the sender checksums each frame, and the receiver verifies each.
 void receive_frames(int from, std::size_t count) {
