@@ -25,7 +25,12 @@ void must(const rocksdb::Status& status) {
 }
 
 constexpr std::size_t payload_bytes = 100;
-constexpr auto time_limit = std::chrono::milliseconds(700);
+constexpr auto warm_up = std::chrono::milliseconds(100);
+
+// The README shows the row of 64 writers, which therefore lasts long enough to fill several segments.
+std::chrono::milliseconds time_for(std::size_t writers) {
+  return std::chrono::milliseconds(writers == 64 ? 10'000 : 700);
+}
 
 // Each thread waits for its own put to be synced, and RocksDB commits the waiting puts in groups. Ascending 8-byte keys
 // keep the memtable's cost small.
@@ -61,10 +66,10 @@ measurement rocksdb_sync(std::size_t writers) {
   };
   std::vector<std::thread> threads;
   for (std::size_t i = 0; i < writers; ++i) threads.emplace_back(write, i);
-  std::this_thread::sleep_for(time_limit / 7);  // warm up
+  std::this_thread::sleep_for(warm_up);
   const std::uint64_t before = acknowledged.load();
   const stopwatch watch;
-  std::this_thread::sleep_for(time_limit);
+  std::this_thread::sleep_for(time_for(writers));
   const std::uint64_t count = acknowledged.load() - before;
   const double seconds = watch.seconds();
   stop = true;
@@ -93,10 +98,10 @@ awaitable<void> append_by_many(node& on, append_log& log, std::size_t writers, m
   bool stop = false;
   std::uint64_t acknowledged = 0;
   for (std::size_t i = 0; i < writers; ++i) tasks.spawn(append_durably(log, source.next(), stop, acknowledged));
-  co_await pass(on, time_limit / 7);
+  co_await pass(on, warm_up);
   const std::uint64_t before = acknowledged;
   const stopwatch watch;
-  co_await pass(on, time_limit);
+  co_await pass(on, time_for(writers));
   result = {watch.seconds(), acknowledged - before, 0};
   stop = true;
   co_await tasks.join();
