@@ -36,7 +36,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("programs", type=Path, help="the folder with lockstep's programs and benchmarks")
     parser.add_argument("peers", type=Path, help="the folder with the other systems' programs")
-    parser.add_argument("--filter", default="", metavar="REGEX", help="selects rows, `instructions` and `device writes`")
+    parser.add_argument("--filter", default="", metavar="REGEX", help="of rows, `instructions` or `device writes`")
     parser.add_argument("--rounds", type=int, default=3, choices=range(1, 100), metavar="N")
     parser.add_argument("--seconds", type=float, default=HEADLINE_SECONDS, help="of each measurement of a group")
     given = parser.parse_args()

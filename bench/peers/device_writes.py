@@ -1,4 +1,4 @@
-"""What the block device under TMPDIR writes while three raft_node take a steady load. Cloud disks ration both figures."""
+"""What the block device under TMPDIR writes while three raft_node take a steady load. Cloud disks ration that."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Loads as applications have them, for a typed store and for etcd: many connections, reads, large values, watches, TLS."""
+"""The loads of applications, for a typed store and for etcd: many connections, reads, large values, watches, TLS."""
 
 from __future__ import annotations
 
@@ -126,7 +126,8 @@ def rate_under(load: Workload, kind: type[Loaded], of: Setting) -> float:
     with of.running(partial(kind, load, of)) as group, ExitStack() as beside:
         if load.watches:
             beside.enter_context(watching(group.run_as("client") + group.watch_command()))
-        return float(output_of(*group.run_as("client"), *group.load_command())[kind.rate_key])
+        report = output_of(*group.run_as("client"), *group.load_command())
+    return float(report[kind.rate_key])
 
 
 def workloads(of: Setting) -> Iterator[Contest]:
