@@ -6,6 +6,7 @@ import math
 import ssl
 import struct
 import time
+from collections.abc import Callable
 from typing import Any
 
 from . import wire
@@ -24,6 +25,8 @@ _CHUNK_BYTES = 1 << 16
 _PROBE_METHOD = 0xFFFFFFFF
 _PROBE_SLOT = 1
 _PROBE_SECONDS = 0.5
+_POLL_SLOT = 2
+_POLL_SECONDS = 1.0
 _PASSING_REFUSALS = (4, 6)  # of a handshake: overloaded, closing
 
 
@@ -79,6 +82,8 @@ class Connection:
         self._checked = time.monotonic()
         self._generation = 0
         self._is_ending = False
+        self._poll: tuple[int, Callable[[Bytes], None]] | None = None
+        self._next_poll = math.inf  # also while one is unanswered
         where, names = parse_address(address), names or Names()
         self._stream = Stream(names.endpoints(where, deadline))
         try:
@@ -98,6 +103,10 @@ class Connection:
 
     def close(self) -> None:
         self._stream.close()
+
+    def keep_polling(self, method: int, on_reply: Callable[[Bytes], None]) -> None:
+        """Repeats a request beside later calls and streams, which do not wait for its reply."""
+        self._poll, self._next_poll = (method, on_reply), time.monotonic() + _POLL_SECONDS
 
     def is_reusable(self) -> bool:
         """Between calls a member sends only signs of life. The end of the connection may follow many of them."""
@@ -145,6 +154,9 @@ class Connection:
             if self._quiet >= _PROBE_SECONDS and not self._has_probed:  # a live member answers, however busy it is
                 self._has_probed = True
                 self.request(_PROBE_METHOD, b"", math.inf, slot=_PROBE_SLOT)
+            elif self._poll and time.monotonic() >= self._next_poll and not self._is_ending:
+                self._next_poll = math.inf
+                self.request(self._poll[0], b"", math.inf, slot=_POLL_SLOT)
             else:
                 self._wait_for_bytes(deadline)
         return frame
@@ -153,6 +165,10 @@ class Connection:
         while frame := self._take_frame():
             if frame.kind == GOODBYE:
                 self._is_ending = True
+            elif self._poll and frame.kind in (REPLY, FAILURE) and frame.id & 0xFFFF == _POLL_SLOT:
+                self._next_poll = time.monotonic() + _POLL_SECONDS
+                if frame.kind == REPLY:
+                    self._poll[1](frame.payload)
             elif frame.kind != KEEPALIVE and frame.id & 0xFFFF != _PROBE_SLOT:  # a receipt is a keepalive
                 break
         return frame

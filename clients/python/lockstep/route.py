@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import math
 import os
 import random
@@ -147,6 +148,7 @@ class Route:
                     raise ConnectionRefusedError("it belongs to another group of this name")
                 self._histories[connection.group] = term // _TERMS_PER_HISTORY
                 self._known, self._group = list(self.given), connection.group
+            connection.keep_polling(FIND_LEADER, functools.partial(self._refresh_members, connection.group))
         except BaseException:
             connection.close()
             raise
@@ -222,16 +224,19 @@ class Route:
 
     def learn_members(self, connection: Connection, deadline: float) -> str | None:
         """Returns the leader's address, if that member knows one."""
-        reply = connection.call(FIND_LEADER, b"", deadline)
-        try:
-            view = values.decode(_GROUP_VIEW, reply)[0]
-            members: dict[int, str] = {node: at for node, at in dict(view["members"]).items() if _is_address(at)}
-        except (Mismatch, KeyError):
-            raise Malformed("its view of the group is malformed") from None
+        leader, members = _decode_group(connection.call(FIND_LEADER, b"", deadline))
+        self._adopt(members)
+        connection.has_leader = leader != 0
+        connection.may_lead = connection.has_leader and connection.node in (0, leader)
+        return members.get(leader)
+
+    def _refresh_members(self, group: int, reply: Bytes) -> None:
+        leader, members = _decode_group(reply)
+        if leader != 0 and group == self._group:
+            self._adopt(members)
+
+    def _adopt(self, members: dict[int, str]) -> None:
         self._known = list(dict.fromkeys([*self.given, *members.values()]))
-        connection.has_leader = view["leader"] != 0
-        connection.may_lead = connection.has_leader and connection.node in (0, view["leader"])
-        return members.get(view["leader"])
 
     @staticmethod
     def _judge(failure: Failure, method: int, has_effect: bool) -> bool:
@@ -294,6 +299,15 @@ def _group_at(connection: Connection, deadline: float) -> tuple[int, int] | None
         raise ConnectionRefusedError(str(failure)) from None
     except (Mismatch, KeyError):
         raise Malformed("its view of itself is malformed") from None
+
+
+def _decode_group(reply: Bytes) -> tuple[int, dict[int, str]]:
+    """The leader, or 0, and the members' addresses."""
+    try:
+        view = values.decode(_GROUP_VIEW, reply)[0]
+        return view["leader"], {node: at for node, at in dict(view["members"]).items() if _is_address(at)}
+    except (Mismatch, KeyError):
+        raise Malformed("its view of the group is malformed") from None
 
 
 def _is_overload(failure: Failure) -> bool:
