@@ -68,7 +68,7 @@ class Feed:
         self._route = parts.route
         self._search: Job[_Subscription | None] | None = None
         self._idle: list[_Subscription] = []  # at most one, and none while it is read: an interrupt may tear a frame
-        self._attempts = Attempts(self._route.given)  # since a stream has last worked
+        self._attempts = Attempts(self._route.known)  # since a stream has last worked
         self._lost_at = 0.0  # when the search began, or was last reported
         self._trials: set[str] = set()  # the members that were asked for a stream since then
         self._is_hopeful = False  # during a member's first trial
@@ -101,7 +101,7 @@ class Feed:
                 raise
             self._leave(connection.address, error)
         else:
-            self._attempts = Attempts(self._route.given)
+            self._attempts = Attempts(self._route.known)
             self._idle.append(subscription)
 
     def report_outage(self, timeout: float) -> None:
@@ -110,8 +110,8 @@ class Feed:
             self._raise_if_overdue(timeout)
 
     def _raise_if_overdue(self, timeout: float) -> None:
-        if time.monotonic() >= self._lost_at + timeout and self._attempts.has_tried(self._route.known()):
-            attempts, self._attempts = self._attempts, Attempts(self._route.given)
+        if time.monotonic() >= self._lost_at + timeout and self._attempts.has_tried_all():
+            attempts, self._attempts = self._attempts, Attempts(self._route.known)
             self._lost_at, self._trials = time.monotonic(), set()
             raise Unavailable(f"the watch has reached no member in time ({attempts})")
 

@@ -9,6 +9,7 @@ import os
 import random
 import ssl
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from . import values
@@ -58,8 +59,8 @@ class Answer:
 class Attempts:
     """Collects why the attempts of one call have failed, and pauses between them."""
 
-    def __init__(self, given: list[str]) -> None:
-        self._given = given
+    def __init__(self, known: Callable[[], list[str]]) -> None:
+        self._known = known
         self._troubles: dict[str, str] = {}  # an exception would keep its frames, and so the client
         self._refuses: dict[str, bool] = {}
         self._pause = 0.0
@@ -68,7 +69,7 @@ class Attempts:
         """Raises Refused if no member can be expected to admit this client."""
         if address not in self._troubles or not isinstance(why, Expired):  # the last attempt is cut short
             self._troubles[address], self._refuses[address] = str(why), isinstance(why, NotAdmitted)
-        if all([self._refuses.get(each) for each in {*self._given, *self._troubles}]):
+        if all([self._refuses.get(each) for each in {*self._known(), *self._troubles}]):
             raise Refused(str(self)) from None
 
     def pause(self, deadline: float) -> bool:
@@ -78,8 +79,8 @@ class Attempts:
         check_cancellation()
         return time.monotonic() < deadline
 
-    def has_tried(self, addresses: list[str]) -> bool:
-        return self._troubles.keys() >= set(addresses)
+    def has_tried_all(self) -> bool:
+        return self._troubles.keys() >= set(self._known())
 
     def __str__(self) -> str:
         return "; ".join(f"{where}: {why}" for where, why in self._troubles.copy().items())
@@ -162,7 +163,7 @@ class Route:
             return self._keep_asking(method, arguments, deadline, has_effect, ticket)
 
     def _keep_asking(self, method: int, arguments: Pieces, deadline: float, has_effect: bool, ticket: Ticket) -> Answer:
-        attempts = Attempts(self.given)
+        attempts = Attempts(self.known)
         is_doubtful = is_busy = False
         patience = SILENCE_SECONDS
         try:
