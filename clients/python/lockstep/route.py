@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from . import values
 from .admission import Admission, Ticket
-from .calls import check_cancellation
+from .calls import Cancelled, Job, check_cancellation, start_thread
 from .connection import BROKEN, HANDLER, INTERRUPTED, OVERLOADED, SILENCE_SECONDS, UNKNOWN_METHOD
 from .connection import Connection, Failure, NotAdmitted, parse_address
 from .errors import AnswerLost, Error, OutcomeUnknown, Overloaded, Refused, Unavailable
@@ -105,6 +105,8 @@ class Route:
         self._current = given[0]
         self._unanswered = (0.0, 0.0)  # the seconds that calls have waited there in vain, and until when
         self._idle = IdleConnections()
+        self._prepared = IdleConnections()  # by _preparation
+        self._preparation: Job[None] | None = None
         self._admissions = {each: Admission() for each in (PROPOSE, READ, STALE_READ)}
 
     def for_child(self) -> Route:
@@ -117,6 +119,7 @@ class Route:
     def close(self) -> None:
         self.is_closed = True
         self._idle.close()
+        self._prepared.close()
 
     def is_inherited(self) -> bool:
         """Background work ends then. Under gevent it survives a fork."""
@@ -168,6 +171,7 @@ class Route:
         patience = SILENCE_SECONDS
         try:
             while not self.is_closed:
+                self._use_prepared()
                 address, leader, connection, call_id = self._current, None, None, 0
                 began = time.monotonic()
                 try:
@@ -207,10 +211,13 @@ class Route:
                     attempts.failed(address, error)
                     if isinstance(error, Expired):
                         self._note_unanswered(address, began)
+                        self._prepare(method)
                     else:
                         self._leave(address, None)
-                except BaseException:
+                except BaseException as error:
                     self._note_unanswered(address, began)
+                    if isinstance(error, Cancelled):
+                        self._prepare(method)
                     raise
                 finally:
                     if connection:
@@ -268,6 +275,29 @@ class Route:
             connection.close()
             raise
         return connection
+
+    def _prepare(self, method: int) -> None:
+        """Connects for the next call, whose limit may suffice for its request but not for a handshake too."""
+        if not self._preparation or self._preparation.is_done:
+            job = Job(functools.partial(self._connect_ahead, self._current, needs_leader=method == PROPOSE))
+            if start_thread(job.run):
+                self._preparation = job
+
+    def _connect_ahead(self, address: str, needs_leader: bool) -> None:
+        with contextlib.suppress(*_UNREACHED, Failure), contextlib.ExitStack() as unused:
+            connection = unused.enter_context(contextlib.closing(self.connect(address, math.inf)))
+            leader = self.learn_members(connection, math.inf)
+            if connection.may_lead or not needs_leader:
+                unused.pop_all()
+                self._prepared.add(connection)
+            elif leader:
+                self._connect_ahead(leader, needs_leader=False)
+
+    def _use_prepared(self) -> None:
+        if connection := self._prepared.take():
+            if connection.address != self._current:
+                self._leave(self._current, connection.address)
+            self._idle.add(connection)
 
     def _note_unanswered(self, address: str, began: float) -> None:
         """Impatient callers leave a silent member too. Waits that overlap count once."""
