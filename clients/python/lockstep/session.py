@@ -11,6 +11,7 @@ import time
 from dataclasses import dataclass
 
 from .calls import Bell, Call, Claims, Job, Line, start_thread
+from .connection import SILENCE_SECONDS
 from .errors import AnswerLost, Error, OutcomeUnknown, Refused, Unavailable
 from .route import PROPOSE, Route
 from .wire import Bytes
@@ -19,7 +20,7 @@ _OPEN, _COMMAND, _KEEP_ALIVE, _CLOSE = 1, 2, 3, 4
 _DONE, _UNKNOWN_SESSION, _FORGOTTEN, _OUTSIDE_WINDOW = b"\0", b"\1", b"\2", b"\3"
 
 _WINDOW = 1024
-_CLOSE_SECONDS = 2.0
+_CLOSE_SECONDS = SILENCE_SECONDS + 2.0  # so that it outlasts a silent former leader
 
 
 def encode_command(session: int, sequence: int, acknowledged: int, command: bytes) -> bytes:
