@@ -15,7 +15,7 @@ from typing import Any
 
 from .announced import Announced
 from .calls import Call, Job
-from .route import ANY_SHAPE, PROPOSE, READ, STALE_READ, Route
+from .route import ANY_SHAPE, PROPOSE, READ, STALE_READ, Learned, Route
 from .session import Session
 from .stream import close_inherited
 from .values import Decoding
@@ -55,16 +55,22 @@ class PerProcess:
         self._parts: dict[object, Parts] = {}
         self._group = (cluster, members, tls)
         self._options = (session_expiry, decoding)
+        self._unpickled: Learned | None = None
         weakref.finalize(self, _close_collected, self._parts).atexit = False
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return PerProcess, (*self._group, *self._options)
+        return PerProcess, (*self._group, *self._options), {"_unpickled": self._learned()}
+
+    def _learned(self) -> Learned | None:
+        used = list(self._parts.values())
+        return used[-1].route.learned() if used else self._unpickled
 
     def parts(self) -> Parts:
         process = this_process()
         if process not in self._parts:
-            ancestors = list(self._parts.values())
-            route = ancestors[-1].route.for_child() if ancestors else Route(*self._group)
+            route = Route(*self._group)
+            if learned := self._learned():
+                route.inherit(learned)
             made = Parts(route, *self._options)
             if self._parts.setdefault(process, made) is not made:
                 made.close()

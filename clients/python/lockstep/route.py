@@ -40,6 +40,8 @@ _UNREACHED = BROKEN + (NotAdmitted,)
 _MEMBER_VIEW = parse_shape("{id:u64,group:u32,leads:bool,votes:bool,term:u64,applied:u64,not_ready:string}")
 _GROUP_VIEW = parse_shape("{leader:u64,term:u64,members:map<u64,string>}")
 
+Learned = tuple[int, dict[int, int], set[int], list[str], str, tuple[int, int]]  # only Route looks inside
+
 
 class NotInShape(Refused):
     """The members cannot decode the request. The client's shape may be outdated."""
@@ -109,12 +111,12 @@ class Route:
         self._preparation: Job[None] | None = None
         self._admissions = {each: Admission() for each in (PROPOSE, READ, STALE_READ)}
 
-    def for_child(self) -> Route:
-        """A route for a forked process, with what this one has learned about the group."""
-        made = Route(self._cluster, self.given, self._tls)
-        made._group, made._histories, made._superseded = self._group, self._histories, self._superseded
-        made._known, made._current, made._last_read = self._known, self._current, self._last_read
-        return made
+    def learned(self) -> Learned:
+        """For the route of a forked process or a pickled client."""
+        return self._group, self._histories.copy(), self._superseded.copy(), self._known, self._current, self._last_read
+
+    def inherit(self, learned: Learned) -> None:
+        self._group, self._histories, self._superseded, self._known, self._current, self._last_read = learned
 
     def close(self) -> None:
         self.is_closed = True

@@ -16,11 +16,17 @@ def tls_context(
     certificate: str | os.PathLike[str], key: str | os.PathLike[str], authority: str | os.PathLike[str]
 ) -> ssl.SSLContext:
     """Loads the three PEM files of docs/tls.md. A client's next connection uses renewed ones. Raises OSError."""
+    context = _unloaded([Path(each).absolute() for each in (certificate, key, authority)])
+    context.load()
+    return context
+
+
+def _unloaded(files: list[Path]) -> _Renewing:
     context = _Renewing(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False  # a member's certificate names its node, which the connection checks
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    context.follow([Path(each).absolute() for each in (certificate, key, authority)])
+    context.follow(files)
     return context
 
 
@@ -34,24 +40,29 @@ class _Renewing(ssl.SSLContext):
     def follow(self, files: list[Path]) -> None:
         self._files = files
         self._added: list[tuple[Any, ...]] = []  # authorities and revocation lists from the program
-        self._loaded: tuple[object, ssl.SSLContext | None] = (self._versions(), None)
+        self._loaded: tuple[object, ssl.SSLContext | None] = (None, None)  # the files' versions, and a renewed context
         self._trouble = ""
-        self.load_cert_chain(files[0], files[1])
-        super().load_verify_locations(files[2])
-        try:
+        self._trusts_itself = False  # the members may have another authority than the clients
+
+    def load(self) -> None:
+        versions = self._versions()
+        self.load_cert_chain(self._files[0], self._files[1])
+        super().load_verify_locations(self._files[2])
+        self._loaded = (versions, None)
+        with contextlib.suppress(OSError):
             self._require_own_trust()
             self._trusts_itself = True
-        except OSError:  # the members may have another authority than the clients
-            self._trusts_itself = False
 
     def load_verify_locations(self, cafile: Any = None, capath: Any = None, cadata: Any = None) -> None:
         super().load_verify_locations(cafile, capath, cadata)
         self._added.append((cafile, capath, cadata))
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return tls_context, tuple(self._files), self._adjustments()
+        return _unloaded, (self._files,), self._adjustments()
 
     def __setstate__(self, adjustments: Any) -> None:
+        with contextlib.suppress(OSError):  # it would end a pool's worker; current() tries again
+            self.load()
         _adjust(self, *adjustments)
 
     def current(self) -> ssl.SSLContext:
@@ -65,6 +76,8 @@ class _Renewing(ssl.SSLContext):
         except (TimeoutError, InterruptedError):  # from a signal handler
             raise
         except OSError as error:
+            if self._loaded[0] is None:
+                raise ConnectionError("cannot use %s, %s and %s: %s" % (*self._files, error)) from None
             if self._trouble != str(error):
                 self._trouble = str(error)
                 text = "cannot use %s, %s and %s: %s; the last certificate stays in use"
