@@ -281,19 +281,19 @@ class Route:
     def _prepare(self, method: int) -> None:
         """Connects for the next call, whose limit may suffice for its request but not for a handshake too."""
         if not self._preparation or self._preparation.is_done:
-            job = Job(functools.partial(self._connect_ahead, self._current, needs_leader=method == PROPOSE))
+            job = Job(functools.partial(self._connect_ahead, self._current, method))
             if start_thread(job.run):
                 self._preparation = job
 
-    def _connect_ahead(self, address: str, needs_leader: bool) -> None:
+    def _connect_ahead(self, address: str, method: int) -> None:
         with contextlib.suppress(*_UNREACHED, Failure), contextlib.ExitStack() as unused:
             connection = unused.enter_context(contextlib.closing(self.connect(address, math.inf)))
             leader = self.learn_members(connection, math.inf)
-            if connection.may_lead or not needs_leader:
+            if method == PROPOSE and leader and not connection.may_lead:
+                self._connect_ahead(leader, READ)  # which follows no further redirection
+            elif connection.has_leader or method in (STALE_READ, ANY_SHAPE):
                 unused.pop_all()
                 self._prepared.add(connection)
-            elif leader:
-                self._connect_ahead(leader, needs_leader=False)
 
     def _use_prepared(self) -> None:
         if connection := self._prepared.take():
