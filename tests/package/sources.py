@@ -73,12 +73,20 @@ def hidden_types(code: str) -> Iterator[Fault]:
         yield found.start(), f"each shared library has its own type `{found[1]}`: mark it {VISIBLE}"
 
 
+def missing_includes(path: Path, code: str) -> Iterator[Fault]:
+    """The check that compiles each header alone is too slow for CI."""
+    for macro, header in (VISIBLE, "linkage.hpp"), (SHARED, "process_wide.hpp"):
+        if macro in code and path.name != header and not re.search(f"#include .*/{header}", path.read_text()):
+            yield code.index(macro), f"include lockstep/base/detail/{header} for {macro}"
+
+
 def main() -> int:
     paths = sorted(path for pattern in SOURCES for path in ROOT.glob(pattern))
     faults = []
     for path in paths:
         code = code_of(path)
-        for offset, message in (*foreign_macros(code), *hidden_variables(path.name, code), *hidden_types(code)):
+        hidden = *hidden_variables(path.name, code), *hidden_types(code)
+        for offset, message in (*foreign_macros(code), *hidden, *missing_includes(path, code)):
             line = code.count("\n", 0, offset) + 1
             faults.append(f"{path.relative_to(ROOT)}:{line}: {message}")
     print(*faults, f"{len(faults)} faults in {len(paths)} headers", sep="\n")

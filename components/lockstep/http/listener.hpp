@@ -1,6 +1,7 @@
 // The HTTP listener of all programs, and one request with its answer. Only listener.cpp knows RESTinio.
 #pragma once
 
+#include <lockstep/base/detail/linkage.hpp>
 #include <lockstep/env/real.hpp>
 
 #include <functional>

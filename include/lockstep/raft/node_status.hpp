@@ -1,6 +1,7 @@
 // The reports of a Raft node: the outcome of a proposal, its status, and damage. See raft/node.hpp.
 #pragma once
 
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/env/env.hpp"
 #include "lockstep/raft/core.hpp"
 #include "lockstep/state/reports.hpp"

@@ -1,6 +1,7 @@
 // rpc_status: the outcome of a call.
 #pragma once
 
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/base/errors.hpp"
 
 #include <cstdint>

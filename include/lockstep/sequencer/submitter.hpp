@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/async/task_group.hpp"
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/env/real.hpp"
 #include "lockstep/sequencer/message.hpp"
 #include "lockstep/sequencer/session.hpp"

@@ -1,6 +1,7 @@
 // world: the event queue, the virtual clock and the trace of a simulation.
 #pragma once
 
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/env/env.hpp"
 #include "lockstep/sim/detail/event.hpp"
 #include "lockstep/sim/detail/run_scope.hpp"

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/base/detail/replicated.hpp"
 #include "lockstep/base/errors.hpp"
 #include "lockstep/base/ids.hpp"

@@ -1,6 +1,7 @@
 // What a member reports about itself and its state machine, however that is replicated.
 #pragma once
 
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/base/detail/replicated.hpp"
 #include "lockstep/base/ids.hpp"
 #include "lockstep/base/member_event.hpp"

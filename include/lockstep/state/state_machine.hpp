@@ -3,6 +3,7 @@
 
 #include "lockstep/async/asio_compat.hpp"
 #include "lockstep/base/bytes.hpp"
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/base/detail/replicated.hpp"
 #include "lockstep/base/errors.hpp"
 #include "lockstep/base/ids.hpp"
