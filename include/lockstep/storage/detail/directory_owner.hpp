@@ -48,8 +48,8 @@ enum class way : std::uint8_t { raft, sequencer, shipping };
 template <environment Env>
 class directory_owner {
  public:
-  directory_owner(Env& env, std::string directory, std::string cluster, node_id node)
-      : env_(env), directory_(std::move(directory)), identity_{std::move(cluster), node} {}
+  directory_owner(Env& env, std::string directory, std::string cluster_name, node_id node)
+      : env_(env), directory_(std::move(directory)), identity_{std::move(cluster_name), node} {}
 
   /// Refuses a directory that only another way has written. It changes nothing. Releases up to 0.3.0 started beside
   /// another way's files, so a directory with both stays usable.
