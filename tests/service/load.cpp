@@ -20,7 +20,11 @@ class under_load : public testing::TestWithParam<engine> {
     const result seen = play(given, seed);
     EXPECT_EQ(seen.elections, 0U);
     EXPECT_FALSE(seen.has_lost_session);
-    EXPECT_LT(seen.latency_afterwards, given.round_trip + 50ms);
+    // The measured write may be the one that prewrites zeros, which takes an exact time on a slow disk.
+    const duration zeros =
+        given.disk_mbit == 0 ? 0s : time_at(given.disk_mbit, {.bytes = log_options().prewrite_bytes});
+    const duration latency = seen.latency_afterwards;
+    EXPECT_LT(latency < zeros ? latency : latency - zeros, given.round_trip + 50ms);
     return seen;
   }
 };
