@@ -1,6 +1,7 @@
 """The Python client's processes, limits and certificates while the group's members or its leader change."""
 
 import contextlib
+import math
 import pickle
 import shutil
 import signal
@@ -36,6 +37,22 @@ class Changes(GroupCase):
         self.output(*self.ctl_command("--timeout", "60s", "add", "2", self.addresses[1]))
         for client, use in (caller, caller.shape), (watcher, lambda: watch.poll(0.1)):
             until(lambda: (use(), self.addresses[1] in client._parts().route.known())[1])
+
+    def test_a_node_without_a_leader_hides_no_learned_member(self) -> None:
+        self.found()
+        client, leader = self.client_of_leader()
+        self.kill(leader)
+        self.environment["LOCKSTEP_PEERS"] = f"9={self.addresses[leader - 1]}"
+        self.spawn("spare", "sample_service", *"program raft member 9 --data-dir spare --join".split())
+
+        def spare_answers() -> bool:
+            with contextlib.suppress(ConnectionError):
+                client._parts().route.connect(self.addresses[leader - 1], math.inf).close()
+                return True
+            return False
+
+        until(spare_answers)
+        self.assertEqual(client.apply("add", who="ann", amount=1)["now"], 2)
 
     def test_a_pickled_copy_knows_the_learned_members(self) -> None:
         self.found()

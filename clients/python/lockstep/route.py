@@ -235,18 +235,20 @@ class Route:
     def learn_members(self, connection: Connection, deadline: float) -> str | None:
         """Returns the leader's address, if that member knows one."""
         leader, members = _decode_group(connection.call(FIND_LEADER, b"", deadline))
-        self._adopt(members)
+        self._adopt(leader, members)
         connection.has_leader = leader != 0
         connection.may_lead = connection.has_leader and connection.node in (0, leader)
         return members.get(leader)
 
     def _refresh_members(self, group: int, reply: Bytes) -> None:
         leader, members = _decode_group(reply)
-        if leader != 0 and group == self._group:
-            self._adopt(members)
+        if group == self._group:
+            self._adopt(leader, members)
 
-    def _adopt(self, members: dict[int, str]) -> None:
-        self._known = list(dict.fromkeys([*self.given, *members.values()]))
+    def _adopt(self, leader: int, members: dict[int, str]) -> None:
+        """A node without a leader may be empty, or removed long ago. So its view only adds addresses."""
+        kept = self.given if leader in members else self._known
+        self._known = list(dict.fromkeys([*kept, *members.values()]))
 
     @staticmethod
     def _judge(failure: Failure, method: int, has_effect: bool) -> bool:
