@@ -154,7 +154,7 @@ def raft_failover(now: Round, how: signal.Signals) -> float:
             flags = f"--endpoints=127.0.0.1:{port}", "--timeout=30s", "-ojson"
             return output_of(now.programs / "raft_ctl", *flags, *words)
 
-        until(lambda: group.ctl("put", "ready", "yes"))
+        group.await_leader()
         leader = until(lambda: [port for port in group.ports if ctl(port, "status")[0]["role"] == "leader"])[0]
         follower = next(port for port in group.ports if port != leader)
         ctl(follower, "put", "ready", "again")

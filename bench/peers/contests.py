@@ -62,6 +62,9 @@ class RaftNodes(System):
         endpoints = ",".join(addresses(self.ports))
         return output_of(self.programs / "raft_ctl", "--endpoints", endpoints, "--timeout=30s", "-ojson", *arguments)
 
+    def await_leader(self) -> None:
+        until(lambda: self.ctl("put", "ready", "yes"))
+
     def measure(self, load: Load, keys: int, seconds: float) -> Measured:
         flags = f"--clients {load.in_flight} --reads 0 --value-size {VALUE_BYTES} --keys {keys}"
         flags += f" --duration={seconds * 1000:.0f}ms" + f" --rate {load.rate}" * (load.rate != 0)
@@ -128,7 +131,7 @@ class Setting:
     def raft_node(self, loads: list[Load], distant: bool = False) -> list[Measured]:
         keys_a_client = 10 if distant else 1000  # the load writes and removes each key too
         with self.running(DistantRaftNodes if distant else RaftNodes, distant) as group:
-            until(lambda: group.ctl("put", "ready", "yes"))
+            group.await_leader()
             return [group.measure(each, min(KEYS, each.in_flight * keys_a_client), self.seconds) for each in loads]
 
     def raft_node_with_snapshot(self, load: Load) -> Measured:
@@ -140,7 +143,7 @@ class Setting:
                 return [*super().command(port), f"--snapshot-bytes={distance}"]
 
         with self.running(Members) as group:
-            until(lambda: group.ctl("put", "ready", "yes"))
+            group.await_leader()
             return dict(group.measure(load, KEYS, self.seconds))
 
     def empty_service(self, loads: list[Load]) -> list[Measured]:

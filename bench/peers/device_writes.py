@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from contests import VALUE_BYTES, Load, RaftNodes, Setting
-from systems import until
 
 RATE = 20_000
 SECTOR_BYTES = 512
@@ -35,7 +34,7 @@ def requests_and_bytes() -> tuple[int, int]:
 def count_device_writes(of: Setting) -> DeviceWrites:
     keys = 1000  # few, since the load also writes and removes each of them once
     with of.running(RaftNodes) as group:
-        until(lambda: group.ctl("put", "ready", "yes"))
+        group.await_leader()
         before = requests_and_bytes()
         puts = group.measure(Load(1024, RATE), keys, of.seconds)["rate"] * of.seconds + keys
         requests, written = (now - then for now, then in zip(requests_and_bytes(), before))
