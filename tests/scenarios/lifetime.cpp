@@ -7,6 +7,7 @@
 #include "lifetime/mishaps.hpp"
 #include "lifetime/releases.hpp"
 #include "lifetime/strain.hpp"
+#include "lifetime/turnover.hpp"
 
 namespace lockstep::scenarios {
 namespace lifetime_scenario {
@@ -189,6 +190,15 @@ void live(site& in) {
   }
 }
 
+void end_with_turnover(site& in) {
+  if (!in.run.random("turnover").chance(0.1) || !turnover::is_possible(in)) return;
+  in.run.tell("replace all");
+  in.run.cover("replace all");
+  const auto all = std::make_shared<turnover>(in);
+  in.run.keep(all);
+  all->perform();
+}
+
 void require_service(site& in) {
   in.run.tell("the end");
   in.users.may_write = true;
@@ -208,6 +218,7 @@ void run(sim::simulation& of) {
   found(*in);
   begin_with_rare_sequence(*in);
   live(*in);
+  end_with_turnover(*in);
   require_service(*in);
 }
 

@@ -23,7 +23,7 @@ class service_fixture : public testing::Test {
  protected:
   service_fixture() {
     run.on_end = [this](sim::node& ended) { stops.emplace(ended.name, ended.failure_text()); };
-    run.add("visitor", [this](sim::env& on) -> awaitable<void> {
+    visitors_machine = &run.add("visitor", [this](sim::env& on) -> awaitable<void> {
       visitor_ = &on;
       sim::env::timer forever(on);
       forever.expires_at(time_point::max());
@@ -116,6 +116,7 @@ class service_fixture : public testing::Test {
 
   sim::simulation run{sim::run_options()};
   const sim::service_group group{run, 3, "bank"};
+  sim::node* visitors_machine = nullptr;
   std::map<std::string, std::string> stops;  // the first reason of each machine
 
  private:

@@ -6,7 +6,6 @@
 #include "lockstep/rpc/client.hpp"
 #include "lockstep/service/command_session.hpp"
 #include "lockstep/service/detail/client_route.hpp"
-#include "lockstep/service/detail/known_members.hpp"
 #include "lockstep/service/group_calls.hpp"
 #include "lockstep/service/leader_route.hpp"
 #include "lockstep/service/watch.hpp"
@@ -148,9 +147,9 @@ class basic_group_client {
     request_batches<Env> reads;
     request_batches<Env> stale_reads;
     admission_queue<Env> read_admission;
-    admission_queue<Env> stale_admission;             // these must not wait behind reads that lack a quorum
-    std::shared_ptr<basic_rpc_client<Env>> watching;  // null until there is a watch
-    std::pair<index_t, group_id> last_read;           // a watch from there needs no gap
+    admission_queue<Env> stale_admission;                   // these must not wait behind reads that lack a quorum
+    std::shared_ptr<detail::member_tracker<Env>> watching;  // null until there is a watch
+    std::pair<index_t, group_id> last_read;                 // a watch from there needs no gap
   };
   static awaitable<void> keep_session(std::shared_ptr<state> self);
   static awaitable<group_answer> pass_transfer(state& self, bytes_view request, time_point deadline);
@@ -264,6 +263,7 @@ awaitable<void> basic_group_client<Env>::session_lost(session_id watched_id) {
 template <environment Env>
 awaitable<group_view> basic_group_client<Env>::group(duration limit) {
   const std::shared_ptr<state> self = state_;
+  self->route.tracker().note_use();
   byte_buffer result;
   const rpc_status status = co_await self->route.rpc().call(find_leader_method, {}, result, limit, rpc_repeat::always);
   status.throw_if_failed();
@@ -288,7 +288,9 @@ template <environment Env>
 basic_watch<Env> basic_group_client<Env>::watch(std::string topic, std::optional<index_t> last_seen) {
   state& self = *state_;
   if (!self.watching) {
-    self.watching = std::make_shared<basic_rpc_client<Env>>(self.env, detail::connection_options(self.options));
+    auto rpc = std::make_shared<basic_rpc_client<Env>>(self.env, detail::connection_options(self.options));
+    self.watching = std::make_shared<detail::member_tracker<Env>>(self.env, std::move(rpc), self.options.members);
+    self.watching->pair_with(self.route.tracker());
   }
   watch_request asked;
   asked.topic = std::move(topic);
@@ -296,10 +298,10 @@ basic_watch<Env> basic_group_client<Env>::watch(std::string topic, std::optional
   const group_id source = last_seen == self.last_read.first ? self.last_read.second : 0;
   std::unique_ptr<detail::outage_monitor<Env>> outages;
   if (self.options.on_watch_outage) {
-    outages = std::make_unique<detail::outage_monitor<Env>>(self.env, self.watching, asked.topic,
+    outages = std::make_unique<detail::outage_monitor<Env>>(self.env, self.watching->rpc(), asked.topic,
                                                             self.options.watch_patience, self.options.on_watch_outage);
   }
-  return basic_watch<Env>(self.env, self.watching, self.options.members, std::move(asked), source, std::move(outages));
+  return basic_watch<Env>(self.env, self.watching, std::move(asked), source, std::move(outages));
 }
 
 template <environment Env>
@@ -308,7 +310,7 @@ awaitable<void> basic_group_client<Env>::close() {
   tasks_.cancel();
   stop_batches();
   co_await self->commands.end(saturating_add(self->env.now(), std::chrono::seconds(2)));
-  co_await self->route.rpc().close();  // also ends the batches whose callers have left
+  co_await self->route.tracker().close();  // also ends the batches whose callers have left
   const auto batches = self->batches();
   for (auto* const each : batches) co_await each->join();
   if (self->watching) co_await self->watching->close();

@@ -4,7 +4,7 @@
 #include "lockstep/base/fields.hpp"
 #include "lockstep/base/values.hpp"
 #include "lockstep/rpc/client.hpp"
-#include "lockstep/service/detail/group_check.hpp"
+#include "lockstep/service/detail/member_tracker.hpp"
 #include "lockstep/service/feed_watch.hpp"
 #include "lockstep/service/group_calls.hpp"
 #include "lockstep/service/watch_outage.hpp"
@@ -54,9 +54,14 @@ class basic_watch {
   /// @param outages  null: outages are not reported.
   basic_watch(Env& env, std::shared_ptr<line_type> connection, std::vector<address> addresses, watch_request request,
               group_id group = 0, std::unique_ptr<detail::outage_monitor<Env>> outages = nullptr)
+      : basic_watch(env,
+                    std::make_shared<detail::member_tracker<Env>>(env, std::move(connection), std::move(addresses)),
+                    std::move(request), group, std::move(outages)) {}
+  /// For the watches of one client, which share what they know of the members.
+  basic_watch(Env& env, std::shared_ptr<detail::member_tracker<Env>> tracker, watch_request request, group_id group,
+              std::unique_ptr<detail::outage_monitor<Env>> outages)
       : env_(env),
-        rpc_(std::move(connection)),
-        check_(env, std::move(addresses)),
+        tracker_(std::move(tracker)),
         asked_(std::move(request)),
         group_(group),
         outages_(std::move(outages)) {}
@@ -76,9 +81,8 @@ class basic_watch {
   friend class detail::typed_watch;
 
   void note_search(std::string refusal = {}) {
-    if (!outages_) return;
-    rpc_->connect();  // its errors are the report's reason
-    outages_->searching(std::move(refusal));
+    tracker_->note_use();  // connects, and the errors of that are the report's reason
+    if (outages_) outages_->searching(std::move(refusal));
   }
   awaitable<void> open();
   awaitable<void> fail_over();
@@ -88,15 +92,16 @@ class basic_watch {
   [[nodiscard]] bool resumes() const noexcept { return group_ != 0 && !has_met_older_; }
 
   Env& env_;
-  std::shared_ptr<line_type> rpc_;
-  detail::group_check<Env> check_;
+  std::shared_ptr<detail::member_tracker<Env>> tracker_;
+  line_type* rpc_ = tracker_->rpc().get();
+  detail::group_check<Env>& check_ = tracker_->check();
   watch_request asked_;         // `after` is the watch's current position
   group_id group_ = 0;          // where that position is from; 0: not known
   bool has_met_older_ = false;  // a member without resume_watch_method
   std::optional<basic_rpc_stream<Env>> items_;
   bytes_view item_;              // the unread rest of the last item; a record's changes share one item
   address where_;                // the serving member
-  std::size_t members_ = 1;      // the number of known members
+  group_id served_by_ = 0;       // its group; the connection may have moved on while items_ are unread
   std::size_t unsupported_ = 0;  // consecutive members that did not support watches
   backoff pause_{std::chrono::milliseconds(10), std::chrono::milliseconds(500)};
   std::unique_ptr<detail::outage_monitor<Env>> outages_;
@@ -146,7 +151,7 @@ std::optional<watched<published_change>> basic_watch<Env>::take() {
   if (!from.good() || kind > watch_item::progress)
     throw system_error(errc::malformed, "cannot decode an item of a watch");
   asked_.after = event.index;
-  if (std::exchange(group_, check_.group()) != check_.group()) check_.note_service();
+  if (std::exchange(group_, served_by_) != served_by_ && served_by_ == check_.group()) check_.note_service();
   item_ = from.rest();
   return kind == watch_item::progress ? std::nullopt : std::optional(std::move(event));
 }
@@ -163,6 +168,7 @@ awaitable<void> basic_watch<Env>::open() {
     co_return co_await back_off();
   }
   if (group_ != 0 && group_ != check_.group()) asked_.after.reset();
+  served_by_ = check_.group();
   co_await learn_members(*peer);
   const std::uint32_t method = resumes() ? resume_watch_method : watch_method;
   byte_buffer arguments;
@@ -177,10 +183,7 @@ awaitable<void> basic_watch<Env>::learn_members(basic_rpc_peer<Env>& from) {
   byte_buffer result;
   const rpc_status status = co_await from.call(find_leader_method, {}, result, duration::max());
   const std::optional<group_view> group = status.ok() ? read_value<group_view>(result.view()) : std::nullopt;
-  if (!group) co_return;
-  const std::vector<address> known = check_.members_of(*group);
-  members_ = known.size();
-  rpc_->set_servers(known);
+  if (group) check_.learn(*rpc_, *group);
 }
 
 /// Moves to another member after the stream has ended. Throws if no member can serve the watch.
@@ -198,7 +201,7 @@ awaitable<void> basic_watch<Env>::fail_over() {
     outages_.reset();
     throw system_error(generic_error(std::errc::invalid_argument), ended.text());
   }
-  if (ended.code() == errc::unknown_method && ++unsupported_ >= members_) {
+  if (ended.code() == errc::unknown_method && ++unsupported_ >= check_.known_addresses()) {
     outages_.reset();
     throw system_error(ended.code(), "the group's members serve no watches");
   }

@@ -48,6 +48,12 @@
     "A log that was cut before its node's snapshot is not repaired without a leader.") \
   X(watch_without_group, "history-watch-without-group", "history", \
     "A watch resumes at an empty node, which then joins another group.") \
+  X(learn_members_once, "history-learn-members-once", "history", \
+    "A client does not ask for the members while its own member serves it.") \
+  X(stay_at_outsider, "history-stay-at-outsider", "history", \
+    "An idle client stays at a removed node.") \
+  X(watch_from_given_members, "history-watch-from-given-members", "history", \
+    "The second connection of a client lacks the members that the first has learned.") \
   X(replay_as_last_resort, "history-replay-as-last-resort", "history", \
     "A member that gets no copy of its lost state replays the records before an upgrade.") \
   X(forget_removal, "history-forget-removal", "history", \

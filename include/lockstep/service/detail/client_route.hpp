@@ -4,7 +4,7 @@
 #include "lockstep/base/values.hpp"
 #include "lockstep/env/timed_waits.hpp"
 #include "lockstep/rpc/client.hpp"
-#include "lockstep/service/detail/group_check.hpp"
+#include "lockstep/service/detail/member_tracker.hpp"
 #include "lockstep/service/leader_route.hpp"
 
 #include <algorithm>
@@ -18,20 +18,21 @@ namespace lockstep::replicated::detail {
 template <environment Env>
 class client_route final : public basic_leader_route<Env> {
  public:
-  client_route(Env& env, rpc_client_options options)
+  client_route(Env& env, const rpc_client_options& options)
       : basic_leader_route<Env>(env),
-        check_(env, options.where),
-        rpc_(env, std::move(options)),
+        tracker_(env, std::make_shared<basic_rpc_client<Env>>(env, options), options.where),
         search_(env),
         pause_(least_pause, longest_pause) {}
 
   [[nodiscard]] basic_rpc_client<Env>& rpc() noexcept { return rpc_; }
+  [[nodiscard]] member_tracker<Env>& tracker() noexcept { return tracker_; }
   [[nodiscard]] group_id group() const noexcept { return check_.group(); }
   [[nodiscard]] bool is_leaderless() const noexcept {
     return is_leaderless_ || (was_refused_ && search_.is_under_way());
   }
   /// Null unless a connection is open, and known to be to the client's group.
   [[nodiscard]] std::shared_ptr<basic_rpc_peer<Env>> checked_connection() {
+    tracker_.note_use();
     std::shared_ptr<basic_rpc_peer<Env>> peer = rpc_.open_connection();
     return check_.has_passed(peer) ? peer : nullptr;
   }
@@ -46,13 +47,10 @@ class client_route final : public basic_leader_route<Env> {
   awaitable<rpc_status> call(std::uint32_t method, bytes_view arguments, byte_buffer& result, duration limit);
   static awaitable<rpc_status> require_leader(basic_rpc_peer<Env>& peer, duration limit);
   awaitable<void> locate_leader(time_point deadline);
-  static std::optional<address> leader_of(const group_view& group) {
-    const auto found = group.members.find(group.leader);
-    return found == group.members.end() ? std::nullopt : address::parse(found->second);
-  }
 
-  group_check<Env> check_;
-  basic_rpc_client<Env> rpc_;
+  member_tracker<Env> tracker_;
+  group_check<Env>& check_ = tracker_.check();
+  basic_rpc_client<Env>& rpc_ = *tracker_.rpc();
   single_flight<Env> search_;
   std::weak_ptr<basic_rpc_peer<Env>> to_leader_;  // the connection that has last taken a proposal
   bool was_redirected_ = false;                   // since the last successful answer
@@ -158,6 +156,8 @@ awaitable<group_answer> client_route<Env>::ask_once(std::uint32_t method, bytes_
     status = co_await call(method, arguments, result, limit);
   }
   group_answer answer = answer_of(method, status, result.view());
+  const bool is_lost = answer.error == errc::not_leader || answer.error == errc::timed_out;
+  if (is_lost && method != stale_read_method && method != any_shape_method) tracker_.seek_leader(true);
   if (answer.ok()) {
     pause_.reset();
     was_redirected_ = was_refused_ = false;
@@ -189,9 +189,9 @@ awaitable<void> client_route<Env>::locate_leader(time_point deadline) {
       co_await call(find_leader_method, {}, result, std::max(deadline - this->env().now(), duration(1)));
   if (!status.ok() && this->env().now() >= deadline) co_return;  // other calls may wait longer for this member
   const std::optional<group_view> group = status.ok() ? read_value<group_view>(result.view()) : std::nullopt;
-  if (group) rpc_.set_servers(check_.members_of(*group));
-  std::optional<address> leader = group ? leader_of(*group) : std::nullopt;
-  if (leader && check_.is_foreign(*leader)) leader.reset();
+  tracker_.seek_leader(false);
+  if (group) check_.learn(rpc_, *group);
+  const std::optional<address> leader = group ? check_.leader_of(*group) : std::nullopt;
   const bool was_leaderless = std::exchange(is_leaderless_, group && group->leader == 0);
   if (was_leaderless && leader == asked) co_return;
   if (leader && *leader != asked) {

@@ -65,11 +65,27 @@ class group_check {
     return env_.now() < foreign_until_ && std::find(foreign_.begin(), foreign_.end(), at) != foreign_.end();
   }
 
-  /// The addresses that are worth trying.
-  [[nodiscard]] std::vector<address> members_of(const group_view& view) const {
-    std::vector<address> known = known_members(given_, view);
-    std::erase_if(known, [this](const address& each) { return is_foreign(each) && !is_given(each); });
-    return known;
+  /// Gives `rpc` the addresses that are worth trying. A node without a leader may have been removed long ago, so its
+  /// view only adds to them.
+  void learn(basic_rpc_client<Env>& rpc, const group_view& view) {
+    known_ = known_members(view.members.contains(view.leader) ? given_ : known_, view);
+    std::erase_if(known_, [this](const address& each) { return is_foreign(each) && !is_given(each); });
+    if (!known_.empty()) rpc.set_servers(known_);
+  }
+  /// Takes the group and the addresses of another connection that was given the same ones.
+  void inherit(basic_rpc_client<Env>& rpc, const group_check& other) {
+    group_ = other.group_;
+    met_ = other.met_;
+    superseded_ = other.superseded_;
+    known_ = other.known_;
+    rpc.set_servers(known_);
+  }
+  [[nodiscard]] std::size_t known_addresses() const noexcept { return known_.size(); }
+  /// Nothing if no leader is known, or if another group has its address.
+  [[nodiscard]] std::optional<address> leader_of(const group_view& view) const {
+    const auto found = view.members.find(view.leader);
+    const std::optional<address> at = found == view.members.end() ? std::nullopt : address::parse(found->second);
+    return at && is_foreign(*at) ? std::nullopt : at;
   }
 
  private:
@@ -83,7 +99,7 @@ class group_check {
     if (found != 0) met_[found] = std::max(met_[found], seen.term);
     if (found == 0 || found == group_) return true;
     if (group_ == 0 || (is_given(at) && !superseded_.contains(found))) {
-      if (std::exchange(group_, found) != 0) rpc.set_servers(given_);
+      if (std::exchange(group_, found) != 0) rpc.set_servers(known_ = given_);
       foreign_.clear();
       return true;
     }
@@ -98,6 +114,7 @@ class group_check {
 
   Env& env_;
   std::vector<address> given_;
+  std::vector<address> known_ = given_;
   group_id group_ = 0;
   std::map<group_id, epoch_t> met_;  // with the highest term seen
   std::set<group_id> superseded_;

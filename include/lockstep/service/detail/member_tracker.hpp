@@ -1,0 +1,118 @@
+// member_tracker: keeps the addresses of a client's connection current while its member serves it.
+#pragma once
+
+#include "lockstep/async/task_group.hpp"
+#include "lockstep/base/values.hpp"
+#include "lockstep/env/sleep.hpp"
+#include "lockstep/rpc/client.hpp"
+#include "lockstep/service/detail/group_check.hpp"
+
+#include <chrono>
+#include <memory>
+#include <optional>
+#include <utility>
+#include <vector>
+
+namespace lockstep::replicated::detail {
+
+/// Asks for the members on each new connection, then each second while it is in use, and every 5 s while it is idle.
+/// A client that asked only after a failure would know no member once all have been replaced.
+template <environment Env>
+class member_tracker {
+ public:
+  member_tracker(Env& env, std::shared_ptr<basic_rpc_client<Env>> connection, std::vector<address> given)
+      : state_(std::make_shared<state>(env, std::move(connection), std::move(given))), tasks_(env.get_executor()) {}
+
+  [[nodiscard]] const std::shared_ptr<basic_rpc_client<Env>>& rpc() const noexcept { return state_->rpc; }
+  [[nodiscard]] group_check<Env>& check() const noexcept { return *state_->check; }
+
+  /// For the two connections of one client. The one that starts later begins with what the other has learned.
+  void pair_with(member_tracker& other) {
+    sibling_ = other.state_->check;
+    other.sibling_ = state_->check;
+  }
+  /// Call it before each use of the connection.
+  void note_use() {
+    state_->was_used = true;
+    if (!std::exchange(has_started_, true)) start();
+  }
+  /// Whether the next answer moves the connection to the leader. It ends a search for which no call had time.
+  void seek_leader(bool seeks) noexcept { state_->seeks_leader = seeks; }
+
+  /// Also closes the connection.
+  awaitable<void> close() {
+    tasks_.cancel();
+    return state_->rpc->close();
+  }
+
+ private:
+  static constexpr int idle_seconds = 5;
+
+  struct state {
+    state(Env& in, std::shared_ptr<basic_rpc_client<Env>> connection, std::vector<address> given)
+        : env(in), rpc(std::move(connection)), check(std::make_shared<group_check<Env>>(in, std::move(given))) {}
+
+    Env& env;
+    const std::shared_ptr<basic_rpc_client<Env>> rpc;
+    const std::shared_ptr<group_check<Env>> check;
+    bool was_used = false;  // since the last question
+    bool seeks_leader = false;
+  };
+
+  void start();
+  static awaitable<void> run(std::shared_ptr<state> self);
+  static awaitable<void> ask(state& self);
+
+  const std::shared_ptr<state> state_;
+  std::shared_ptr<const group_check<Env>> sibling_;
+  bool has_started_ = false;
+  task_group tasks_;
+};
+
+template <environment Env>
+void member_tracker<Env>::start() {
+  if (sibling_) check().inherit(*rpc(), *sibling_);
+  tasks_.spawn(run(state_));
+}
+
+template <environment Env>
+awaitable<void> member_tracker<Env>::run(std::shared_ptr<state> self) {
+  const auto is_idle = [&of = *self] {
+    const std::shared_ptr<basic_rpc_peer<Env>> peer = of.rpc->open_connection();
+    return !of.was_used && of.check->has_passed(peer) && peer->calls_under_way() == 0;
+  };
+  while (self->rpc->report().state != link_state::closed) {
+    co_await ask(*self);
+    for (int left = idle_seconds; left != 0; --left) {
+      co_await sleep_for(self->env, std::chrono::seconds(1));
+      if (!is_idle()) break;
+    }
+  }
+}
+
+template <environment Env>
+awaitable<void> member_tracker<Env>::ask(state& self) {
+  basic_rpc_client<Env>& link = *self.rpc;
+  self.was_used = false;
+  const std::shared_ptr<basic_rpc_peer<Env>> peer = co_await link.connection(time_point::max());
+  if (!peer) co_return;
+  rpc_status status;
+  if (!self.check->has_passed(peer)) status = co_await self.check->check(link, peer, duration::max());
+  byte_buffer result;
+  if (status.ok()) status = co_await peer->call(find_leader_method, {}, result, duration::max());
+  const std::optional<group_view> view = status.ok() ? read_value<group_view>(result.view()) : std::nullopt;
+  if (!view || link.open_connection() != peer) co_return;
+
+  self.check->learn(link, *view);
+  const node_id asked = peer->peer().node;
+  const std::optional<address> leader = self.check->leader_of(*view);
+  const bool seeks = std::exchange(self.seeks_leader, false);
+  const bool is_outsider = asked != 0 && !view->members.contains(asked);  // it hears of no further changes
+  if (leader) {
+    if (seeks && view->leader != asked) link.prefer(*leader);
+  } else if (seeks || (is_outsider && peer->calls_under_way() == 0)) {
+    link.go_on();
+  }
+}
+
+}  // namespace lockstep::replicated::detail
