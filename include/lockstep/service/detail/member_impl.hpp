@@ -38,9 +38,7 @@ void basic_serving_member<Env>::serve_clients() {
                 [this, method](const rpc_request& in, rpc_reply& out) { return answer_as_leader(method, in, out); });
   }
   service_.on(find_leader_method, [this](const rpc_request&, rpc_reply& out) -> awaitable<void> {
-    group_view view{leader(), engine_->status().term, engine_->addresses()};
-    if (engine_->is_removed()) view.members.erase(id());  // its log may not show that
-    write_value(out.body(), view);
+    write_value(out.body(), group_view{leader(), engine_->status().term, engine_->addresses()});
     co_return;
   });
   service_.on(member_view_method, [this](const rpc_request&, rpc_reply& out) -> awaitable<void> {
