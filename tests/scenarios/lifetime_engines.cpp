@@ -205,6 +205,7 @@ class life {
       watching.cancel();
       co_await watching.join();
       has_lost_session_ = has_lost_session_ || failure.has_failed();
+      if (users_.may_lose) co_await await_followers(env);  // one that lags would miss a version in the upgrades
     }
     for (is_long_record_over_ = true;;) co_await sleep_for(env, 24h);
   }
@@ -220,18 +221,24 @@ class life {
       }
     }
   }
-  std::uint64_t least_sent_by_leader() {
-    std::uint64_t least = UINT64_MAX;
-    for (const auto& [id, where] : group().cluster().members) {
-      if (id == steps_.leader()) continue;
-      least = std::min(least, run_.in().net().bytes_sent(group().member(steps_.leader()), group().member(id)));
+  /// Returns how far that member has applied, once that is at least `least`.
+  awaitable<index_t> await_applied(sim::env& env, node_id id, index_t least) {
+    const std::vector<address> where(1, address(group().cluster().members.at(id)));
+    basic_rpc_client<sim::env> member(env,
+                                      rpc_client_options(where, replicated::client_purpose, group().cluster().name));
+    for (byte_buffer result;; co_await sleep_for(env, 500ms)) {
+      const rpc_status status = co_await member.call(replicated::member_view_method, {}, result, 5s);
+      const auto seen = read_value<replicated::member_view>(result.view());
+      if (status.ok() && seen && seen->applied >= least) co_return seen->applied;
     }
-    return least;
+  }
+  awaitable<void> await_followers(sim::env& env) {
+    const index_t at_leader = co_await await_applied(env, steps_.leader(), 0);
+    for (const auto& each : group().cluster().members) (void)co_await await_applied(env, each.first, at_leader);
   }
   // It takes longer than its session's expiry, and its leader may die before it has arrived.
   void send_long_record() {
     limit_members_to(125'000);
-    const std::uint64_t before = least_sent_by_leader();
     const sim::node& holder = run_.add("holder", [this](sim::env& env) { return hold_session(env); });
     // The leader must get it before it dies: Raft's first promise of grace needs all members.
     run_.in().net().limit_bandwidth(holder, group().member(steps_.leader()), 125'000'000);
@@ -243,11 +250,6 @@ class life {
     }
     run_.require(run_.in().run_until([this] { return is_long_record_over_; }, 120s), "a long record is stuck");
     run_.require(!has_lost_session_, "a session has ended behind a long record");
-    if (users_.may_lose) {  // a follower that lags would miss a version in the upgrades
-      const auto have_it = [&] { return least_sent_by_leader() >= before + long_bytes; };
-      run_.require(run_.in().run_until(have_it, 120s), "a long record does not reach the followers");
-      run_.in().run_for(10s);  // those bytes may still fill the link's buffer
-    }
     limit_members_to(0);
   }
 
