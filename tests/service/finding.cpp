@@ -39,5 +39,17 @@ TEST_P(finding_members, calls_with_time_for_one_round_trip_reach_the_leader) {
   EXPECT_EQ(failures, 0);
 }
 
+TEST_P(finding_members, a_closed_client_does_not_search) {
+  (void)start_bank();
+  for (const bool was_used : {false, true}) {
+    auto client = client_of<v1::service>();
+    if (was_used) (void)get(client.untyped().group(1s));
+    auto changes = client.watch();
+    get(client.close());
+    EXPECT_EQ(failure_of<system_error>(changes.next()).code(), errc::closed);
+    EXPECT_EQ(failure_of(client.apply(one)).effect(), call_effect::not_applied);
+  }
+}
+
 }  // namespace
 }  // namespace lockstep::raft::test::finding

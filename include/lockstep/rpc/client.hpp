@@ -131,6 +131,8 @@ class basic_rpc_client {
   /// Aborts the current connection. Pending calls end with an unknown outcome.
   void reset();
 
+  /// The options that the client was made with.
+  [[nodiscard]] const rpc_client_options& options() const noexcept { return state_->options; }
   /// Returns the number of failed attempts and connections since the last stable connection.
   [[nodiscard]] unsigned failures() const noexcept { return state_->outgoing.report().failures; }
   /// Returns the address of the current connection or of the next attempt.

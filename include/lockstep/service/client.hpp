@@ -118,7 +118,7 @@ class basic_group_client {
   awaitable<void> session_lost(session_id watched_id);
 
   /// Ends the session without waiting for it to expire, which takes at most two seconds, and closes the connections.
-  /// Watches end as `closed`.
+  /// Each of them may wait rpc_options::drain_timeout for a silent member. Watches end as `closed`.
   /// @pre no command is in flight.
   /// Cancellation: may leave the session to expire, and connections open until the next call or the destructor.
   awaitable<void> close();
@@ -202,11 +202,7 @@ awaitable<group_answer> basic_group_client<Env>::pass_transfer(state& self, byte
   const std::shared_ptr<basic_rpc_peer<Env>> usual = self.route.checked_connection();
   const time_point now = self.env.now();
   if (!usual || now - usual->flowed_at() > std::chrono::seconds(1)) co_return busy_answer();
-  rpc_client_options options = detail::connection_options(self.options);
-  options.where = {self.route.rpc().where()};
-  options.waits_for_server = false;
-  options.on_change = nullptr;
-  basic_rpc_client<Env> aside(self.env, std::move(options));
+  basic_rpc_client<Env> aside(self.env, detail::options_aside(self.route.rpc(), {self.route.rpc().where()}));
   byte_buffer result;
   const rpc_status status = co_await aside.call(propose_method, request, result, deadline - now);
   co_return detail::answer_of(propose_method, status, result.view());
@@ -310,10 +306,10 @@ awaitable<void> basic_group_client<Env>::close() {
   tasks_.cancel();
   stop_batches();
   co_await self->commands.end(saturating_add(self->env.now(), std::chrono::seconds(2)));
+  if (self->watching) co_await self->watching->close();
   co_await self->route.tracker().close();  // also ends the batches whose callers have left
   const auto batches = self->batches();
   for (auto* const each : batches) co_await each->join();
-  if (self->watching) co_await self->watching->close();
 }
 
 }  // namespace lockstep::replicated

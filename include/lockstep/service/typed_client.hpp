@@ -94,7 +94,11 @@ class typed_watch {
   awaitable<watched<Change>> next() {
     if (const std::shared_ptr<service_calls<Env>> by = unchecked_.lock()) {
       all_.note_search();
-      co_await by->check_changes();
+      try {
+        co_await by->check_changes();
+      } catch (const call_error&) {
+        if (all_.line().report().state != link_state::closed) throw;  // otherwise all_ reports that
+      }
       unchecked_.reset();
     }
     const watched<published_change> raw = co_await all_.next();

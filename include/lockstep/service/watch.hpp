@@ -201,7 +201,7 @@ awaitable<void> basic_watch<Env>::fail_over() {
     outages_.reset();
     throw system_error(generic_error(std::errc::invalid_argument), ended.text());
   }
-  if (ended.code() == errc::unknown_method && ++unsupported_ >= check_.known_addresses()) {
+  if (ended.code() == errc::unknown_method && ++unsupported_ >= check_.known().size()) {
     outages_.reset();
     throw system_error(ended.code(), "the group's members serve no watches");
   }

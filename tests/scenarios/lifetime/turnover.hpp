@@ -16,6 +16,7 @@ class turnover {
     in_.secure();
     site::machines by_age = in_.members();
     add("the busy client", habit::reads);
+    add("the stale reader", habit::reads_stale);
     add("the idle client", habit::rests);
     add("the watching client", habit::watches);
     await_clients();
@@ -33,7 +34,7 @@ class turnover {
   }
 
  private:
-  enum class habit : std::uint8_t { reads, rests, watches };
+  enum class habit : std::uint8_t { reads, reads_stale, rests, watches };
 
   void add(const std::string& name, habit its) {
     raft::client_options options;
@@ -50,8 +51,7 @@ class turnover {
 
   awaitable<void> read(office_client& by) {
     const checker::moment asked = in_.check.now();
-    const look newest;
-    const page got = co_await by.read(newest, duration::max());
+    const page got = co_await by.read(newest_);
     in_.check.read(asked, got);
   }
 
@@ -62,6 +62,7 @@ class turnover {
     for (bool is_first = true; !is_over_; is_first = false) {
       if (its == habit::watches) (void)co_await changes.next();
       if (its == habit::reads || (its == habit::rests && is_first)) co_await read(client);
+      if (its == habit::reads_stale) (void)co_await client.read_stale(newest_);
       if (is_first) unserved_.erase(name);
       if (its != habit::watches) co_await sleep_for(on, 500ms);
     }
@@ -72,6 +73,7 @@ class turnover {
   }
 
   site& in_;
+  const look newest_{};
   std::set<std::string> names_;
   std::set<std::string> unserved_;
   bool is_over_ = false;

@@ -51,7 +51,7 @@
   X(learn_members_once, "history-learn-members-once", "history", \
     "A client does not ask for the members while its own member serves it.") \
   X(stay_at_outsider, "history-stay-at-outsider", "history", \
-    "An idle client stays at a removed node.") \
+    "A client stays at a removed node.") \
   X(watch_from_given_members, "history-watch-from-given-members", "history", \
     "The second connection of a client lacks the members that the first has learned.") \
   X(replay_as_last_resort, "history-replay-as-last-resort", "history", \

@@ -56,6 +56,7 @@ class client_route final : public basic_leader_route<Env> {
   bool was_redirected_ = false;                   // since the last successful answer
   bool is_leaderless_ = false;                    // as the last member that was asked has said
   bool was_refused_ = false;                      // as not_leader, since the last successful answer
+  std::uint32_t lost_method_ = 0;                 // of the last call that has found no leader
   backoff pause_;
 };
 
@@ -157,8 +158,12 @@ awaitable<group_answer> client_route<Env>::ask_once(std::uint32_t method, bytes_
   }
   group_answer answer = answer_of(method, status, result.view());
   const bool is_lost = answer.error == errc::not_leader || answer.error == errc::timed_out;
-  if (is_lost && method != stale_read_method && method != any_shape_method) tracker_.seek_leader(true);
+  if (is_lost && method != stale_read_method && method != any_shape_method) {
+    lost_method_ = method;
+    tracker_.seek_leader(true);
+  }
   if (answer.ok()) {
+    if (method == lost_method_) tracker_.seek_leader(false);
     pause_.reset();
     was_redirected_ = was_refused_ = false;
     if (method == propose_method || method == read_method) check_.note_service(answer.at.epoch);
@@ -171,6 +176,7 @@ awaitable<group_answer> client_route<Env>::ask_once(std::uint32_t method, bytes_
 
 template <environment Env>
 awaitable<bool> client_route<Env>::find_leader(time_point deadline) {
+  if (rpc_.report().state == link_state::closed) co_return false;
   if (search_.is_under_way()) {
     const error_code ended = co_await search_.wait(deadline);
     if (is_cancelled(ended)) throw system_error(ended, "raft client");

@@ -80,7 +80,7 @@ class group_check {
     known_ = other.known_;
     rpc.set_servers(known_);
   }
-  [[nodiscard]] std::size_t known_addresses() const noexcept { return known_.size(); }
+  [[nodiscard]] const std::vector<address>& known() const noexcept { return known_; }
   /// Nothing if no leader is known, or if another group has its address.
   [[nodiscard]] std::optional<address> leader_of(const group_view& view) const {
     const auto found = view.members.find(view.leader);

@@ -8,12 +8,23 @@
 #include "lockstep/service/detail/group_check.hpp"
 
 #include <chrono>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <utility>
 #include <vector>
 
 namespace lockstep::replicated::detail {
+
+/// For a connection beside `usual`, which tries each address once.
+template <environment Env>
+rpc_client_options options_aside(const basic_rpc_client<Env>& usual, std::vector<address> where) {
+  rpc_client_options made = usual.options();
+  made.where = std::move(where);
+  made.waits_for_server = false;
+  made.on_change = nullptr;
+  return made;
+}
 
 /// Asks for the members on each new connection, then each second while it is in use, and every 5 s while it is idle.
 /// A client that asked only after a failure would know no member once all have been replaced.
@@ -47,6 +58,7 @@ class member_tracker {
 
  private:
   static constexpr int idle_seconds = 5;
+  static constexpr duration leaderless_patience = std::chrono::seconds(4);  // an election takes less
 
   struct state {
     state(Env& in, std::shared_ptr<basic_rpc_client<Env>> connection, std::vector<address> given)
@@ -57,11 +69,14 @@ class member_tracker {
     const std::shared_ptr<group_check<Env>> check;
     bool was_used = false;  // since the last question
     bool seeks_leader = false;
+    time_point informed_at = env.now();  // when a leader was last named, or the others were asked
   };
 
   void start();
   static awaitable<void> run(std::shared_ptr<state> self);
   static awaitable<void> ask(state& self);
+  static awaitable<void> ask_others(state& self, std::shared_ptr<basic_rpc_peer<Env>> usual);
+  static awaitable<bool> read_view(basic_rpc_peer<Env>& from, group_id wanted, group_view& into);
 
   const std::shared_ptr<state> state_;
   std::shared_ptr<const group_check<Env>> sibling_;
@@ -104,15 +119,44 @@ awaitable<void> member_tracker<Env>::ask(state& self) {
   if (!view || link.open_connection() != peer) co_return;
 
   self.check->learn(link, *view);
-  const node_id asked = peer->peer().node;
   const std::optional<address> leader = self.check->leader_of(*view);
   const bool seeks = std::exchange(self.seeks_leader, false);
-  const bool is_outsider = asked != 0 && !view->members.contains(asked);  // it hears of no further changes
   if (leader) {
-    if (seeks && view->leader != asked) link.prefer(*leader);
-  } else if (seeks || (is_outsider && peer->calls_under_way() == 0)) {
+    self.informed_at = self.env.now();
+    if (seeks && view->leader != peer->peer().node) link.prefer(*leader);
+  } else if (seeks) {
     link.go_on();
+  } else if (self.env.now() - self.informed_at >= leaderless_patience) {
+    co_await ask_others(self, peer);
   }
+}
+
+// A node without a leader hears of no changes. The client stays for its stale reads, unless it was removed.
+template <environment Env>
+awaitable<void> member_tracker<Env>::ask_others(state& self, std::shared_ptr<basic_rpc_peer<Env>> usual) {
+  if (self.check->known().size() < 2) co_return;
+  basic_rpc_client<Env> aside(self.env, options_aside(*self.rpc, self.check->known()));
+  group_view view;
+  const std::function<awaitable<bool>(basic_rpc_peer<Env>&)> has_leader = [&](basic_rpc_peer<Env>& other) {
+    return read_view(other, self.check->group(), view);
+  };
+  (void)co_await aside.choose(has_leader, time_point::max());
+  self.informed_at = self.env.now();
+  const std::optional<address> leader = self.check->leader_of(view);
+  if (!leader || self.rpc->open_connection() != usual) co_return;
+  self.check->learn(*self.rpc, view);
+  if (!view.members.contains(usual->peer().node)) self.rpc->prefer(*leader);
+}
+
+/// @return whether `from` is in that group, and has a leader.
+template <environment Env>
+awaitable<bool> member_tracker<Env>::read_view(basic_rpc_peer<Env>& from, group_id wanted, group_view& into) {
+  byte_buffer result;
+  rpc_status status = co_await from.call(member_view_method, {}, result, duration::max());
+  if (!status.ok() || read_value<member_view>(result.view()).value_or(member_view()).group != wanted) co_return false;
+  status = co_await from.call(find_leader_method, {}, result, duration::max());
+  if (status.ok()) into = read_value<group_view>(result.view()).value_or(group_view());
+  co_return into.leader != 0;
 }
 
 }  // namespace lockstep::replicated::detail
