@@ -54,6 +54,15 @@ class Changes(GroupCase):
         until(spare_answers)
         self.assertEqual(client.apply("add", who="ann", amount=1)["now"], 2)
 
+    def test_stale_reads_leave_a_removed_node(self) -> None:
+        self.found()
+        writer, leader = self.client_of_leader()
+        reader = self.client([self.addresses[leader % 3]])
+        until(lambda: reader.read_stale("get", who="ann").answer == 1)
+        self.output(*self.ctl_command("--timeout", "60s", "remove", str(leader % 3 + 1)))
+        writer.apply("add", who="ann", amount=1)
+        until(lambda: reader.read_stale("get", who="ann").answer == 2)
+
     def test_a_pickled_copy_knows_the_learned_members(self) -> None:
         self.found()
         client, leader = self.client_of_leader()

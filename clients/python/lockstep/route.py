@@ -106,6 +106,7 @@ class Route:
         self._turn = 0  # in _known; a redirection leaves it, so that an unreachable leader cannot hide an address
         self._current = given[0]
         self._unanswered = (0.0, 0.0)  # the seconds that calls have waited there in vain, and until when
+        self._leaderless: str | None = None  # has named no leader in the last poll
         self._idle = IdleConnections()
         self._prepared = IdleConnections()  # by _preparation
         self._preparation: Job[None] | None = None
@@ -154,7 +155,7 @@ class Route:
                     raise ConnectionRefusedError("it belongs to another group of this name")
                 self._histories[connection.group] = term // _TERMS_PER_HISTORY
                 self._known, self._group = list(self.given), connection.group
-            connection.keep_polling(FIND_LEADER, functools.partial(self._refresh_members, connection.group))
+            connection.keep_polling(FIND_LEADER, functools.partial(self._refresh_members, address, connection.group))
         except BaseException:
             connection.close()
             raise
@@ -174,6 +175,8 @@ class Route:
         try:
             while not self.is_closed:
                 self._use_prepared()
+                if method == STALE_READ and self._leaderless == self._current:
+                    self._prepare_elsewhere()
                 address, leader, connection, call_id = self._current, None, None, 0
                 began = time.monotonic()
                 try:
@@ -213,13 +216,13 @@ class Route:
                     attempts.failed(address, error)
                     if isinstance(error, Expired):
                         self._note_unanswered(address, began)
-                        self._prepare(method)
+                        self._prepare(self._current, method)
                     else:
                         self._leave(address, None)
                 except BaseException as error:
                     self._note_unanswered(address, began)
                     if isinstance(error, Cancelled):
-                        self._prepare(method)
+                        self._prepare(self._current, method)
                     raise
                 finally:
                     if connection:
@@ -240,10 +243,11 @@ class Route:
         connection.may_lead = connection.has_leader and connection.node in (0, leader)
         return members.get(leader)
 
-    def _refresh_members(self, group: int, reply: Bytes) -> None:
+    def _refresh_members(self, address: str, group: int, reply: Bytes) -> None:
         leader, members = _decode_group(reply)
         if group == self._group:
             self._adopt(leader, members)
+            self._leaderless = address if leader == 0 else None
 
     def _adopt(self, leader: int, members: dict[int, str]) -> None:
         """A node without a leader may be empty, or removed long ago. So its view only adds addresses."""
@@ -280,10 +284,16 @@ class Route:
             raise
         return connection
 
-    def _prepare(self, method: int) -> None:
+    def _prepare_elsewhere(self) -> None:
+        """A removed node answers stale reads for ever. The client leaves it only for a member that has a leader."""
+        self._leaderless = None
+        if others := [each for each in self._known if each != self._current]:
+            self._prepare(random.choice(others), READ)
+
+    def _prepare(self, address: str, method: int) -> None:
         """Connects for the next call, whose limit may suffice for its request but not for a handshake too."""
         if not self._preparation or self._preparation.is_done:
-            job = Job(functools.partial(self._connect_ahead, self._current, method))
+            job = Job(functools.partial(self._connect_ahead, address, method))
             if start_thread(job.run):
                 self._preparation = job
 
