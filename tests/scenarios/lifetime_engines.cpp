@@ -226,10 +226,11 @@ class life {
     const std::vector<address> where(1, address(group().cluster().members.at(id)));
     basic_rpc_client<sim::env> member(env,
                                       rpc_client_options(where, replicated::client_purpose, group().cluster().name));
-    for (byte_buffer result;; co_await sleep_for(env, 500ms)) {
+    for (byte_buffer result;;) {
       const rpc_status status = co_await member.call(replicated::member_view_method, {}, result, 5s);
       const auto seen = read_value<replicated::member_view>(result.view());
       if (status.ok() && seen && seen->applied >= least) co_return seen->applied;
+      co_await sleep_for(env, 500ms);
     }
   }
   awaitable<void> await_followers(sim::env& env) {
