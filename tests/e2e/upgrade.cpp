@@ -175,12 +175,18 @@ TEST_F(upgrade, service_node_by_node_while_old_and_new_clients_write) {
     EXPECT_EQ(compared.code, 0) << compared.out << compared.err;
   }
   for (int id = 1; id <= 3; ++id) (void)nodes[id]->err().wait_for("the group has agreed on the types of version 0");
+  clients.wait_for(2);  // the upgrade is final once a session opens with all members connected
 
   stop(nodes[3]);
   start_node(released("lock_service"), 3);
   const std::string refusal = release_has_shapes ? "node 3 runs lockstep 0.3.0" : "node 3 runs lockstep 0.2.0 or older";
-  EXPECT_TRUE(
-      eventually([&] { return (nodes[1]->describe() + nodes[2]->describe()).find(refusal) != std::string::npos; }));
+  const auto others = [&] { return nodes[1]->describe() + nodes[2]->describe(); };
+  const auto is_refused = [&] {
+    // It misreads its own log, and may stop before the others have looked at it.
+    if (!nodes[3]->running()) start_node(released("lock_service"), 3);
+    return others().find(refusal) != std::string::npos;
+  };
+  EXPECT_TRUE(eventually(is_refused)) << others() << nodes[3]->describe();
   clients.wait_for(20);
 }
 
