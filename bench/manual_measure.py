@@ -27,7 +27,9 @@ import manual_results as rows
 import run
 from live_files import compare as live, synchronizers
 from peers.contests import HEADLINE_SECONDS, LATENCY_SECONDS, Load, Measured, RaftNodes, Setting, output_of
+from peers.device_writes import count_device_writes
 from peers.instructions import count_instructions
+from peers.workloads import WORKLOADS, LoadedEtcd, LoadedStore, rate_under
 from prkdb import compare as databases
 from prkdb.systems import until
 
@@ -123,6 +125,17 @@ def latency(now: Round) -> Samples:
     for name, measure in now.in_turns(systems.items()):
         for load, each in zip(loads, measure(loads)):
             yield from ((f"latency/{name}/{load.rate}/{key}", each[key]) for key in ("rate", *rows.PERCENTILES))
+
+
+def workloads(now: Round) -> Samples:
+    for name, load in WORKLOADS.items():
+        for label, kind in now.in_turns({"lockstep": LoadedStore, "peer": LoadedEtcd}.items()):
+            yield f"workloads/{name}/{label}", rate_under(load, kind, now.lasting(HEADLINE_SECONDS))
+
+
+def device_writes(now: Round) -> Samples:
+    counted = count_device_writes(now.lasting(HEADLINE_SECONDS))
+    yield from (("device/amplification", counted.amplification), ("device/per_second", counted.per_second))
 
 
 def distant(now: Round) -> Samples:
@@ -241,6 +254,8 @@ SECTIONS = {
         remote, "raft_node raft_ctl lockstep_bench_raft lockstep_bench_empty_service", "peers etcd dragonboat java"
     ),
     "latency": Section(latency, "raft_node raft_ctl", "peers etcd java"),
+    "workloads": Section(workloads, "lockstep_bench_store", "peers etcd openssl"),
+    "device-writes": Section(device_writes, "raft_node raft_ctl"),
     "distant": Section(distant, "raft_node raft_ctl", "peers etcd"),
     "raft": Section(partial(group_rates, "raft", rows.RAFT_CLIENTS, ["--bytes=256"]), "lockstep_bench_raft"),
     "sequencer": Section(partial(group_rates, "sequencer", rows.SEQUENCER_CLIENTS, []), "lockstep_bench_sequencer"),

@@ -20,9 +20,8 @@ PEERS = {  # lockstep's side, the other side, and the load
     "rocksdb": ("log", "RocksDB", "64 writers"),
     "leveldb": ("log", "LevelDB's log", "1 writer, no sync"),
 }
-HEADLINE_PEERS = [("raft_node", "etcd"), ("Raft block", "dragonboat")]
-AERON_PEERS = [("raft_node", "Aeron Cluster"), ("empty service", "Aeron Cluster")]
-REMOTE_PEERS = [*HEADLINE_PEERS, *AERON_PEERS, ("raft_node", "Raft block")]
+HEADLINE_PEERS = [("raft_node", "etcd"), ("raft_node", "Aeron Cluster"), ("Raft block", "dragonboat")]
+REMOTE_PEERS = [*HEADLINE_PEERS, ("empty service", "Aeron Cluster"), ("raft_node", "Raft block")]
 IN_FLIGHT_HEADING = " | ".join(f"{each:,} in flight" for each in rows.IN_FLIGHT)
 DATABASE_PEERS = [("prkdb-cluster", "nats"), ("prkdb", "redis")]
 
@@ -128,6 +127,19 @@ def sustained_rates(of: Results, system: str) -> list[int]:
     return [each for each in rows.FIXED_RATES if of.median(f"latency/{system}/{each}/rate") >= 0.95 * each]
 
 
+def workloads(of: Results) -> str:
+    lines = []
+    for name in of.rows_of("workloads"):
+        sides = f"workloads/{name}/lockstep", f"workloads/{name}/peer"
+        lines.append([name, *(number(of.median(each)) for each in sides), times(of.ratio(*sides))])
+    return table("load | typed store, calls a second | etcd, calls a second | ratio", lines)
+
+
+def device_writes(of: Results) -> str:
+    amplification, requests = (number(of.median(f"device/{each}"), 2) for each in ("amplification", "per_second"))
+    return f"{amplification} bytes for each byte of a value and member, in {requests} requests a second"
+
+
 def distant(of: Results) -> str:
     def cells(load: str) -> list[str]:
         return [number(of.median(f"{load}/rate")), number(of.median(f"{load}/p50") / 1000)]
@@ -229,6 +241,8 @@ def parts(of: Results) -> dict[str, str]:
         "setting": setting(of),
         "peers": peers(of),
         "remote": remote(of),
+        "workloads": workloads(of),
+        "device-writes": device_writes(of),
         "distant": distant(of),
         "instructions": instructions(of),
         "limits": limits(of),

@@ -59,8 +59,6 @@ def draw(of: Results) -> None:
         for ours, theirs in pages.HEADLINE_PEERS
         for count in (1, 1024)
     }
-    # Aeron's rates with fewer in flight depend too much on the harness.
-    systems["raft_node : Aeron Cluster, 1,024 in flight"] = pages.against_remote(of, "raft_node", "Aeron Cluster", 1024)
     for name, (ours, theirs, load) in pages.PEERS.items():
         systems[f"{ours} : {theirs}{', no sync' * ('no sync' in load)}"] = pages.against_peer(of, name)
     for ours, theirs in pages.DATABASE_PEERS:
@@ -68,7 +66,7 @@ def draw(of: Results) -> None:
     limits = {name: pages.against_limit(of, name) for name in rows.LIMITS}
 
     matplotlib.rcParams.update({"font.size": 9, "svg.hashsalt": "lockstep"})  # the salt keeps the ids the same
-    figure, (upper, lower) = pyplot.subplots(2, figsize=(8.5, 6.8), height_ratios=[len(systems), len(limits)])
+    figure, (upper, lower) = pyplot.subplots(2, figsize=(8.5, 8.4), height_ratios=[len(systems), len(limits)])
     draw_panel(upper, "Against other systems", systems)
     draw_panel(lower, "Against the limits", limits)
     lower.set_xlabel("lockstep's rate divided by the other's; the thin line is the range of the rounds")

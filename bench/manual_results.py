@@ -65,6 +65,13 @@ class Results:
         self.missing.add(name)
         return [float("nan")]
 
+    def rows_of(self, section: str) -> list[str]:
+        """Returns each ROW of the figures SECTION/ROW/SIDE, in the order in which they were measured."""
+        if section not in self.sections:
+            self.missing.add(section)
+            return []
+        return list(dict.fromkeys(name.split("/")[1] for name in self.sections[section].samples))
+
     def median(self, name: str) -> float:
         return statistics.median(self.samples(name))
 
@@ -79,15 +86,21 @@ LIMITS = {  # the pairs of run.py, with their unit
     "frame/echo/64B": "/s",
     "frame/pipelined/100B": "/s",
     "append/100B/recycled": "/s",
+    "append/1KiB/new": "/s",
     "durable/1/inline": "/s",
     "durable/1/offloaded": "/s",
+    "durable/64/offloaded": "/s",
+    "durable/64/offloaded_new": "/s",
     "durable/512/offloaded": "/s",
+    "durable/512/offloaded_new": "/s",
     "recovery/scan/1KiB": "B/s",
+    "ship/memory/1KiB": "B/s",
     "ship/sealed/1KiB": "B/s",
     "ship/follower_log/1KiB": "B/s",
+    "ship/raft_member/1KiB": "B/s",
 }
 IN_FLIGHT = [1, 64, 1024]
-FIXED_RATES = [1000, 4000, 16_000, 64_000, 256_000]
+FIXED_RATES = [1000, 4000, 16_000, 64_000]
 PERCENTILES = {"p50": "p50", "p99": "p99", "p999": "p99.9"}
 DISTANT_IN_FLIGHT = [1, 1024]
 RAFT_CLIENTS = [1, 16, 256, 1024]
