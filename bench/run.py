@@ -325,20 +325,29 @@ def plot(pairs: list[Pair], out: str, subtitle: str) -> None:
     pyplot.close(figure)
 
 
+def regex(text: str) -> str:
+    try:
+        return re.compile(text).pattern
+    except re.error as error:
+        raise argparse.ArgumentTypeError(f"not a regular expression: {error}") from error
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__.split("\n")[0])
     parser.add_argument("bin_dir", help="the directory that contains lockstep_bench")
     parser.add_argument("part", nargs="?", choices=PARTS, help="measure only the main rows of this part")
     parser.add_argument("--quick", action="store_true", help="few rounds, in a third of the time")
-    parser.add_argument("--filter", default="", metavar="REGEX", help="only pairs whose name it matches")
+    parser.add_argument("--filter", type=regex, default="", metavar="REGEX", help="only pairs whose name it matches")
     parser.add_argument("--rounds", type=int, help="how often each pair is measured (9; quick, or of a part: 3)")
     parser.add_argument("--list", action="store_true", help="print the pairs' names, and exit")
     parser.add_argument("--out", metavar="DIR", help="the directory for the report")
-    given = parser.parse_args()
+    given = parser.parse_intermixed_args()
+    if given.rounds is not None and given.rounds < 1:
+        parser.error("--rounds must be above 0")
 
     pairs, problems = find_pairs(given.bin_dir, given.filter or PARTS.get(given.part, ""), given.part)
-    if not pairs and not problems:
-        parser.error("--filter matches no name")
+    if not pairs:
+        parser.error("; ".join(problems) or "--filter matches no name; --list prints them")
     if given.list:
         for pair in pairs:
             print(pair.name)
@@ -365,7 +374,7 @@ def main() -> int:
     print_table(pairs)
     here = machine()
     subtitle = (f"{datetime.date.today()}, {here['processors']} x {here['processor']}, Linux {here['kernel']}, "
-                f"{rounds} rounds")
+                f"{rounds} round{'s' if rounds > 1 else ''}")
     problems += [f"{pair.name}: {pair.error}" for pair in pairs if pair.error]
     write_json(pairs, problems, os.path.join(out, "report.json"), settings)
     if not given.part:
@@ -373,7 +382,7 @@ def main() -> int:
     print(f"\n{subtitle}\nreport: {out}")
     for problem in problems:
         print("run.py: " + problem, file=sys.stderr)
-    return 1 if problems or not pairs else 0
+    return 1 if problems else 0
 
 
 if __name__ == "__main__":

@@ -17,6 +17,7 @@ sys.path += [str(BENCH), str(BENCH / "prkdb")]
 from contests import HEADLINE_SECONDS, Contest, Setting, contests
 from device_writes import device_writes_text
 from instructions import count_instructions, counts_text
+from run import regex
 from workloads import workloads
 
 
@@ -36,21 +37,24 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("programs", type=Path, help="the folder with lockstep's programs and benchmarks")
     parser.add_argument("peers", type=Path, help="the folder with the other systems' programs")
-    parser.add_argument("--filter", default="", metavar="REGEX", help="of rows, `instructions` or `device writes`")
-    parser.add_argument("--rounds", type=int, default=3, choices=range(1, 100), metavar="N")
+    parser.add_argument("--filter", type=regex, default="", help="a regex of rows, `instructions` or `device writes`")
+    parser.add_argument("--rounds", type=int, default=3, metavar="N")
     parser.add_argument("--seconds", type=float, default=HEADLINE_SECONDS, help="of each measurement of a group")
     given = parser.parse_args()
+    if not (given.rounds > 0 and given.seconds > 0):
+        parser.error("--rounds and --seconds must be above 0")
 
     os.environ["PATH"] = f"{given.peers.resolve()}{os.pathsep}{os.environ['PATH']}"
     setting = Setting(given.programs.resolve(), given.peers.resolve(), given.seconds)
-    chosen = [each for each in (*contests(setting), *workloads(setting)) if re.search(given.filter, each.name)]
+    rows = *contests(setting), *workloads(setting)
+    chosen = [each for each in rows if re.search(given.filter, each.name)]
     costs: dict[str, Callable[[], str]] = {
         "instructions": lambda: counts_text(count_instructions(setting.programs)),
         "device writes": lambda: device_writes_text(setting),
     }
     counts = [count for name, count in costs.items() if re.search(given.filter, name)]
     if not chosen and not counts:
-        parser.error("--filter matches no row")
+        parser.error("\n  ".join(["--filter matches no row of these:", *(each.name for each in rows), *costs]))
     rates: dict[str, list[tuple[float, float]]] = {each.name: [] for each in chosen}
     for turn in range(given.rounds):
         for each in chosen:

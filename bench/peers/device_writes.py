@@ -15,6 +15,7 @@ SECTOR_BYTES = 512
 
 @dataclass
 class DeviceWrites:
+    rate: float  # puts a second; below RATE on a slow machine
     amplification: float  # bytes for each byte of a value and member
     per_second: float  # requests of all members
 
@@ -36,9 +37,10 @@ def count_device_writes(of: Setting) -> DeviceWrites:
     with of.running(RaftNodes) as group:
         group.await_leader()
         before = requests_and_bytes()
-        puts = group.measure(Load(1024, RATE), keys, of.seconds)["rate"] * of.seconds + keys
+        rate = group.measure(Load(1024, RATE), keys, of.seconds)["rate"]
+        puts = rate * of.seconds + keys
         requests, written = (now - then for now, then in zip(requests_and_bytes(), before))
-        return DeviceWrites(written / (puts * VALUE_BYTES * len(group.ports)), requests / of.seconds)
+        return DeviceWrites(rate, written / (puts * VALUE_BYTES * len(group.ports)), requests / of.seconds)
 
 
 def device_writes_text(of: Setting) -> str:
@@ -46,6 +48,6 @@ def device_writes_text(of: Setting) -> str:
         return "device writes: not counted; set TMPDIR to a folder on ext4 or XFS"
     it = count_device_writes(of)
     return (
-        f"device writes at {RATE:,} puts a second: {it.amplification:.1f} bytes for each byte of a value and member, "
-        f"in {it.per_second:,.0f} requests a second"
+        f"device writes at {it.rate:,.0f} puts a second: {it.amplification:.1f} bytes for each byte of a value "
+        f"and member, in {it.per_second:,.0f} requests a second"
     )
