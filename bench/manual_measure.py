@@ -85,7 +85,7 @@ def limits(now: Round) -> Samples:
 
 
 def peers(now: Round) -> Samples:
-    of = now.setting
+    of = now.lasting(HEADLINE_SECONDS)
     contests: dict[str, tuple[Callable[[], float], Callable[[], float]]] = {
         "hashicorp": (partial(of.raft_block, 64), partial(of.hashicorp, 64)),
     }

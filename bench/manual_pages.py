@@ -90,8 +90,6 @@ def peers(of: Results) -> str:
     lines = []
     for name, cells in PEERS.items():
         rates = [number(of.median(f"peers/{name}/{side}")) for side in ("lockstep", "peer")]
-        if name == "hashicorp":
-            rates[0] = "see above"  # remote() has this load
         lines.append([*cells, *rates, times(against_peer(of, name))])
     return table("lockstep | other system | load | lockstep, a second | other, a second | ratio", lines)
 

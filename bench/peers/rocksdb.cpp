@@ -7,7 +7,6 @@
 #include <atomic>
 #include <chrono>
 #include <cstdint>
-#include <cstring>
 #include <memory>
 #include <stdexcept>
 #include <string>
@@ -58,7 +57,7 @@ measurement rocksdb_sync(std::size_t writers) {
     for (std::uint64_t i = 0; !stop.load(std::memory_order_relaxed); ++i) {
       const std::uint64_t key = writer << 40 | i;
       char bytes[sizeof key];
-      std::memcpy(bytes, &key, sizeof key);
+      for (std::size_t at = 0; at < sizeof key; ++at) bytes[at] = static_cast<char>(key >> (56 - 8 * at));
       batch.Clear();
       if (!batch.Put(rocksdb::Slice(bytes, sizeof bytes), value).ok() || !db->Write(how, &batch).ok()) failed = true;
       acknowledged.fetch_add(1, std::memory_order_relaxed);
