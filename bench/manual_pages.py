@@ -167,19 +167,17 @@ def limits(of: Results) -> str:
     return table("name | lockstep, a second | limit, a second | ratio", lines)
 
 
-def group_rates(of: Results, block: str, counts: list[int], *, synced_rate: bool) -> str:
+def group_rates(of: Results, block: str, counts: list[int]) -> str:
     def cells(load: str) -> list[str]:
         return [with_range(of, f"{load}/per_second"), *(number(of.median(f"{load}/{p}_us")) for p in ("p50", "p99"))]
 
-    first = 0 if synced_rate else 1
     lines = []
     for clients in counts:
         off, on = f"{block}/off/{clients}", f"{block}/on/{clients}"
         share = of.ratio(f"{on}/per_second", f"{on}/limit_per_second").middle
-        lines.append([f"{clients:,}", *cells(off), *cells(on)[first:], number(share, 2)])
-    columns = ["a second", "p50 µs", "p99 µs"]
-    unsynced, synced = " | ".join(columns), " | ".join(columns[first:])
-    return table(f"clients | sync off: {unsynced} | sync on: {synced} | of the sync limit", lines)
+        lines.append([f"{clients:,}", *cells(off), *cells(on), number(share, 2)])
+    columns = "a second | p50 µs | p99 µs"
+    return table(f"clients | sync off: {columns} | sync on: {columns} | of the sync limit", lines)
 
 
 def failover(of: Results) -> str:
@@ -196,7 +194,7 @@ def live_files(of: Results) -> str:
     lines = []
     for title, row in (shown | {each: each for each in bulk}).items():
         names = [f"live/{system}/{row}" for system in rows.SYNCHRONIZERS]
-        ours, *others = (max(of.samples(each)) if title == "the worst edit" else of.median(each) for each in names)
+        ours, *others = (max(of.samples(each)) if "worst" in title else of.median(each) for each in names)
         lines.append([title, number(ours), *(f"{number(each)} ({number(each / ours, 2)}×)" for each in others)])
     return table("ms | `live_node` | Syncthing | lsyncd with rsync", lines)
 
@@ -244,8 +242,8 @@ def parts(of: Results) -> dict[str, str]:
         "distant": distant(of),
         "instructions": instructions(of),
         "limits": limits(of),
-        "raft": group_rates(of, "raft", rows.RAFT_CLIENTS, synced_rate=False),  # remote() has that rate
-        "sequencer": group_rates(of, "sequencer", rows.SEQUENCER_CLIENTS, synced_rate=True),
+        "raft": group_rates(of, "raft", rows.RAFT_CLIENTS),
+        "sequencer": group_rates(of, "sequencer", rows.SEQUENCER_CLIENTS),
         "failover": failover(of),
         "live-files": live_files(of),
         "prkdb-follower": databases(of, ["prkdb", "redis", "postgres"]),
