@@ -29,7 +29,7 @@ struct locks {
   answer apply(const acquire& wanted, const raft::context& now) {  // runs once on every node, in log order
     holder& at = all[wanted.lock];
     if (at.who != 0 && at.until > now.time) return {false, at.token};
-    at = {now.session, now.time + wanted.lease, at.token + 1};
+    at = {now.session, saturating_add(now.time, wanted.lease), at.token + 1};
     return {true, at.token};
   }
   answer apply(const release& freed, const raft::context& now) {

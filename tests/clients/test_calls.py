@@ -17,6 +17,17 @@ class Calls(GroupCase):
             self.spawn(f"locks-{node}", "lock_service", node)
         self.assertEqual(self.python(script), "{'done': True, 'token': 1}\n")
 
+    def test_the_longest_lease_keeps_its_lock(self) -> None:
+        for node in "12":
+            self.spawn(f"locks-{node}", "lock_service", node)
+        script = """
+import lockstep
+clients = [lockstep.Client('locks', 'unix:1.socket') for _ in range(2)]
+for lease in '90000d', f'{2**63 - 1}ns':
+    print(*[each.apply('acquire', lock=lease, lease=lease)['done'] for each in clients])
+"""
+        self.assertEqual(self.python(script), "True False\n" * 2)
+
     def test_cpp_has_the_shapes_and_values_of_the_vectors(self) -> None:
         self.found(1)
         self.check_vectors()

@@ -25,7 +25,8 @@ struct leases {
   std::map<std::string, holder> all;
 
   void apply(const hold& it, const context& now) {
-    all[it.key] = {now.session, it.lease == duration::max() ? std::nullopt : std::optional(now.time + it.lease)};
+    all[it.key] = {now.session, std::nullopt};
+    if (it.lease != duration::max()) all[it.key].until = saturating_add(now.time, it.lease);
   }
   [[nodiscard]] bool read(const is_held& it) const { return all.contains(it.key); }
   void session_ended(session_id gone, const context&, publisher<expired>& out) {
@@ -92,6 +93,16 @@ TEST_P(service_time, each_session_has_its_own_expiry) {
   expect_no_divergence();
   run.in().run_for(1min);
   EXPECT_FALSE(holds("long"));
+}
+
+TEST_P(service_time, a_lease_beyond_the_end_of_log_time_does_not_expire) {
+  start<leasing>();
+  auto holder = client_of<leasing>();
+  const hold wanted{"mine", duration::max() - 1ns};
+  get(holder.apply(wanted));
+  run.in().run_for(1min);
+  EXPECT_TRUE(holds("mine"));
+  expect_no_divergence();
 }
 
 TEST_P(service_time, clients_that_come_and_go_evict_no_session) {

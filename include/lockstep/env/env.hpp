@@ -20,12 +20,21 @@ using time_point = std::chrono::time_point<std::chrono::steady_clock, duration>;
 /// Wall-clock time, for display and for retention by age. It may jump.
 using wall_time = std::chrono::time_point<std::chrono::system_clock, duration>;
 
-/// Returns `start + delay`, clamped to the range of time_point. A deadline of time_point::max() never expires, and
-/// neither does one computed from duration::max().
-constexpr time_point saturating_add(time_point start, duration delay) noexcept {
-  if (delay > duration::zero() && start > time_point::max() - delay) return time_point::max();
-  if (delay < duration::zero() && start < time_point::min() - delay) return time_point::min();
+/// Returns `start + delay`, clamped to the range of its type. Use it for a delay that a client has chosen, such as a
+/// lease that is added to a raft::log_time.
+template <class Clock>
+constexpr std::chrono::time_point<Clock, duration> saturating_add(std::chrono::time_point<Clock, duration> start,
+                                                                  duration delay) noexcept {
+  using time = decltype(start);
+  if (delay > duration::zero() && start > time::max() - delay) return time::max();
+  if (delay < duration::zero() && start < time::min() - delay) return time::min();
   return start + delay;
+}
+
+/// The same for whatever converts to a time_point. A deadline of time_point::max() never expires, and neither does one
+/// computed from duration::max().
+constexpr time_point saturating_add(time_point start, duration delay) noexcept {
+  return saturating_add<time_point::clock>(start, delay);
 }
 
 enum class open_mode {
