@@ -34,6 +34,7 @@ struct sent { int a, b, c, d, e, f, g, h, i, j, k, l, m, n, o, p, q; };|sent|mor
 struct id { explicit id(int); }; struct sent { int a; id b; };|sent|has no default value
 struct sent { const short a = 0; };|const short|remove the const
 struct var { var(); template <class T> var(const T&); }; struct sent { int a; var b; };|var|specialize lockstep::value_as
+struct first { first(); template <class T> first(const T&); }; struct sent { first a; int b; };|first|specialize lockstep::value_as
 struct sent { int& a; };|sent|has no default value
 struct sent : std::vector<int> { int cursor; };|sent|make the container a field
 class sent : public std::string { int language_; };|sent|make the container a field

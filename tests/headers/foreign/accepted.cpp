@@ -11,7 +11,14 @@
 #include <boost/container/small_vector.hpp>
 #include <boost/container/static_vector.hpp>
 
+#include <any>
 #include <set>
+
+template <>
+struct lockstep::value_as<std::any> {
+  static int to(const std::any& it) { return std::any_cast<int>(it); }
+  static std::any from(int it) { return it; }
+};
 
 namespace lockstep::test {
 
@@ -73,6 +80,17 @@ struct descending {
 TEST(foreign_containers, need_their_comparator) {
   EXPECT_TRUE(decoded_as<descending>(numbers{2, 1}));
   EXPECT_FALSE(decoded_as<decltype(descending::all)>(numbers{2, 1}));
+}
+
+struct labelled {
+  std::any first;
+  int second = 0;
+};
+
+TEST(any, may_be_the_first_field_by_its_conversion) {
+  const labelled got = decoded_as<labelled>(labelled{7, 8}).value();
+  EXPECT_EQ(std::any_cast<int>(got.first), 7);
+  EXPECT_EQ(got.second, 8);
 }
 
 struct documents {

@@ -59,14 +59,24 @@ struct any_base {
   operator Base() const noexcept;  // NOLINT: implicit on purpose
 };
 
+template <class T, class First>
+concept begins_with = requires {
+  T{First{}};
+};
+
+// A first field that accepts anything, such as std::any, accepts any_base too.
+struct unrelated_value {};
+template <class T>
+concept has_base_class = begins_with<T, any_base<T, false>> && !begins_with<T, unrelated_value>;
+
 /// Why tie_fields() cannot take an aggregate apart.
 enum class aggregate_fault { none, uncountable, base_class, c_array, too_many_fields };
 
 template <class T>
 constexpr aggregate_fault fault_of_aggregate() {
   constexpr std::size_t count = count_fields<T>();
-  if constexpr (requires { T{any_base<T, false>{}}; }) {
-    constexpr bool has_one_field = count == 1 && requires { T{any_base<T, true>{}}; };
+  if constexpr (has_base_class<T>) {
+    constexpr bool has_one_field = count == 1 && begins_with<T, any_base<T, true>>;
     return has_one_field ? aggregate_fault::none : aggregate_fault::base_class;
   } else if constexpr (count == 0) {
     return std::is_empty_v<T> ? aggregate_fault::none : aggregate_fault::uncountable;
