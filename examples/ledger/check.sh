@@ -7,7 +7,21 @@ set -eu
 # shellcheck source=examples/ledger/nodes.sh
 . "$(dirname "$0")/nodes.sh"
 
+lock() { # ID; until `end other`
+  rm -f locked
+  timeout 300 python3 -c 'import signal, sqlite3, sys
+other = sqlite3.connect(sys.argv[1], timeout=60)
+other.execute("begin immediate")
+print("locked", flush=True)
+signal.pause()' "ledger-$1.db" >locked &
+  echo $! >other.pid
+  eventually test -s locked
+}
+
+lock 2
 for id in 1 2; do begin $id; done
+eventually grep -q 'waiting for another connection' 2.errors
+end other
 expect "ledger: no funds" ann -1
 begin 3
 expect 500 ann 500
@@ -31,13 +45,7 @@ for statement in analyze vacuum 'create index by_amount on entries(amount)' 'pra
   paid=$((paid + 1))
   expect $paid cat 1
 done
-timeout 300 python3 -c 'import signal, sqlite3
-other = sqlite3.connect("ledger-1.db", timeout=60)
-other.execute("begin immediate")
-print("locked", flush=True)
-signal.pause()' >locked &
-echo $! >other.pid
-eventually test -s locked
+lock 1
 expect 5 cat 1
 eventually grep -q 'waiting for another connection' 1.errors
 end other

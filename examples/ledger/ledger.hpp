@@ -26,7 +26,10 @@ struct ledger {
     const char* const setup = R"(pragma journal_mode = wal; create table if not exists marks(mark);
       create table if not exists entries(who, amount, due); create index if not exists by_due on entries(due, who);
       create index if not exists blob_names on entries(typeof(who)) where typeof(who) = 'blob')";
-    if (sqlite3_exec(db, setup, nullptr, nullptr, nullptr) != SQLITE_OK) throw std::runtime_error(sqlite3_errmsg(db));
+    for (int tries = 0; sqlite3_exec(db, setup, nullptr, nullptr, nullptr) != SQLITE_OK; ++tries) {
+      if (sqlite3_errcode(db) != SQLITE_BUSY) throw std::runtime_error(sqlite3_errmsg(db));
+      wait_for_other_writer(nullptr, tries);  // the switch to WAL does not call the busy handler
+    }
   }
   ledger(const ledger&) = delete;
   ~ledger() { sqlite3_close(db); }
