@@ -75,6 +75,7 @@ class Feed:
         self._turn = 0
         self._has_met_older = False  # a member without RESUME_WATCH
         self._is_closed = False
+        parts.close_with_client(self)
 
     def is_closed(self) -> bool:
         return self._is_closed or self._route.is_closed
@@ -103,6 +104,8 @@ class Feed:
         else:
             self._attempts = Attempts(self._route.known)
             self._idle.append(subscription)
+            if self.is_closed():  # by another thread, which found no subscription
+                self.close()
 
     def report_outage(self, timeout: float) -> None:
         """Raises Unavailable if the search is overdue. The search goes on, so that no report is of a past outage."""

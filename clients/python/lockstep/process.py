@@ -11,7 +11,7 @@ import ssl
 import sys
 import threading
 import weakref
-from typing import Any
+from typing import Any, Protocol
 
 from .announced import Announced
 from .calls import Call, Job
@@ -30,6 +30,10 @@ def this_process() -> object:
     return os.getpid(), _forks
 
 
+class Closable(Protocol):
+    def close(self) -> None: ...
+
+
 class Parts:
     def __init__(self, route: Route, session_expiry: float, decoding: Decoding) -> None:
         self.route = route
@@ -38,11 +42,18 @@ class Parts:
         # Separate, so that commands without a quorum hold up no stale read.
         self.workers = {method: Workers() for method in (PROPOSE, READ, STALE_READ, ANY_SHAPE)}
         self._process = this_process()
+        self._watches: set[weakref.ref[Closable]] = set()  # a WeakSet cannot be copied while another thread adds
         _unclosed.add(self)
+
+    def close_with_client(self, watch: Closable) -> None:
+        self._watches.add(weakref.ref(watch, self._watches.discard))
 
     def close(self) -> None:
         if self._process == this_process():
             Call().run(self.session.close)  # its own call: the garbage collector may run within a cancelled one
+            for each in self._watches.copy():
+                if watch := each():
+                    watch.close()
         _unclosed.discard(self)
 
 
