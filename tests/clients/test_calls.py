@@ -1,8 +1,11 @@
 """The Python client calls a real service."""
 
+import math
+import os
 import re
 import signal
 from dataclasses import make_dataclass
+from datetime import timedelta
 from unittest import mock
 
 from group import FIRST_SAMPLE, SOURCE, GroupCase, Proxy, main, until
@@ -74,6 +77,34 @@ for lease in '90000d', f'{2**63 - 1}ns':
         self.assertRaises(lockstep.Unavailable, client.read, "get", {"who": "ann"}, timeout=0.1)
         self.assertRaises(lockstep.Unavailable, client.with_timeout(0.1).apply, "fill", bytes=1)
         self.assertEqual(client.timeout, 10**6)
+
+    def test_a_limit_that_is_no_number_of_seconds_is_refused_by_name(self) -> None:
+        self.found(1)
+        client = self.client()
+        for wrong, error in (timedelta(seconds=2), TypeError), ("2s", TypeError), (math.nan, ValueError):
+            for name in "timeout", "session_expiry":
+                self.assertRaisesRegex(error, f"{name} must be .* seconds", self.client, **{name: wrong})
+            for call in client.with_timeout, client.watch().poll:
+                self.assertRaisesRegex(error, "timeout must be .* seconds", call, wrong)
+        self.assertRaisesRegex(ValueError, "timeout must be .* seconds", self.client, timeout=True)
+
+    def test_a_call_without_time_does_not_blame_its_session(self) -> None:
+        self.found(1)
+        client = self.client()
+        client.apply("add", who="ann", amount=1)
+        with self.assertRaisesRegex(lockstep.Unavailable, "time"):
+            client.with_timeout(1e-9).apply("add", who="ann", amount=1)
+        self.assertEqual(client.read("get", who="ann"), 1)
+
+    def test_closing_a_client_disconnects_its_unread_watches(self) -> None:
+        self.found(1)
+        descriptors, client = len(os.listdir("/proc/self/fd")), self.client()
+        watches = [client.watch() for _ in range(20)]
+        for each in watches:
+            next(each)
+        client.close()
+        until(lambda: len(os.listdir("/proc/self/fd")) <= descriptors)
+        self.assertEqual([list(each) for each in watches], [[]] * 20)
 
     def test_a_vector_of_bytes_may_arrive_as_bytes(self) -> None:
         self.found(1)

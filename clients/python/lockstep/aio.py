@@ -18,6 +18,7 @@ from .errors import Overloaded
 from .invocation import Reading
 from .process import this_process
 from .route import ANY_SHAPE, PROPOSE, READ, STALE_READ
+from .times import checked_seconds
 from .watch import Change, Gap, Watch
 
 
@@ -114,7 +115,7 @@ class AsyncWatch:
 
     async def poll(self, timeout: float) -> Change | Gap | None:
         """As Watch.poll(). The thread only fetches changes. One is removed after the last suspension."""
-        deadline, process, is_late = time.monotonic() + timeout, this_process(), False
+        deadline, process, is_late = time.monotonic() + checked_seconds("timeout", timeout), this_process(), False
         await asyncio.sleep(0)  # a backlog must not starve other tasks
         while not self._watch._feed.is_closed():
             fetch = self._fetches.get(process)

@@ -14,6 +14,7 @@ from .connection import parse_address
 from .invocation import Invocation, Reading
 from .process import Parts, PerProcess
 from .route import ANY_SHAPE, PROPOSE, READ, STALE_READ
+from .times import checked_seconds
 from .values import NO_FIELDS, Decoding
 from .watch import Watch
 
@@ -43,9 +44,9 @@ class BaseClient:
             raise ValueError("the address of at least one member is needed")
         for each in given:
             parse_address(each)
-        if not (timeout > 0 and 0 < session_expiry <= 10**9):
-            raise ValueError("timeout and session_expiry must be positive, and session_expiry at most 10**9")
-        self.timeout = timeout
+        if _checked_limit(session_expiry, "session_expiry") > 10**9:
+            raise ValueError("session_expiry must be at most 10**9 seconds")
+        self.timeout = _checked_limit(timeout)
         self._per_process = PerProcess(cluster.encode(), given, tls, session_expiry, Decoding(as_bytes, units))
 
     @property
@@ -135,7 +136,7 @@ class Client(BaseClient):
         return Call().run(self._prepare(method, request, value, fields).perform)
 
 
-def _checked_limit(timeout: float) -> float:
-    if isinstance(timeout, bool) or not timeout > 0:
-        raise ValueError(f"timeout must be a positive number of seconds, not {timeout!r}")
-    return timeout
+def _checked_limit(seconds: float, name: str = "timeout") -> float:
+    if isinstance(seconds, bool) or checked_seconds(name, seconds) <= 0:
+        raise ValueError(f"{name} must be a positive number of seconds, not {seconds!r}")
+    return seconds

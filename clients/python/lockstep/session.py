@@ -74,7 +74,7 @@ class Session:
 
     def apply(self, number: bytes, value: bytes, deadline: float) -> Bytes:
         """Needs a running Call. The command consists of the request's number and its value."""
-        sequence = self._next_sequence()
+        sequence, trouble = self._next_sequence(), "the call's time was over before its command was sent"
         while time.monotonic() < deadline:
             if self._is_closed:
                 raise Refused("the client is closed")
@@ -92,8 +92,9 @@ class Session:
                 raise AnswerLost("the command was applied, but its answer was lost, and is too long to be kept")
             if answer.was_doubtful or status not in (_UNKNOWN_SESSION, _OUTSIDE_WINDOW):
                 raise OutcomeUnknown("the session has ended; outcome unknown")
+            trouble = "the group has forgotten the session, or earlier commands of this client are unfinished"
             time.sleep(0.005)
-        raise Unavailable("the group has forgotten the session, or earlier commands of this client are unfinished")
+        raise Unavailable(trouble)
 
     def _next_sequence(self) -> int:
         call = Call.current()

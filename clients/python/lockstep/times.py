@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import math
 import re
 import sys
 from datetime import date, datetime, timedelta, timezone
@@ -16,6 +17,15 @@ _UNITS = {name: Fraction(1, 1000**power) for power, name in enumerate("s ms us n
 _UNITS.update(m=Fraction(60), h=Fraction(3600), d=Fraction(86400), w=Fraction(7 * 86400))
 _WORDS = {"m": "minute", "h": "hour", "d": "day", "w": "week"}
 _TEXT = re.compile(r"(-?[0-9]{1,40}(?:\.[0-9]{1,40})?) *(ns|us|ms|s|m|h|d)")
+
+
+def checked_seconds(name: str, seconds: float) -> float:
+    """For the client's own limits, which are plain numbers, unlike the durations in a request."""
+    if not hasattr(seconds, "__float__"):
+        raise TypeError(f"{name} must be a number of seconds, not {seconds!r}")
+    if math.isnan(seconds):
+        raise ValueError(f"{name} must be a number of seconds, not {seconds!r}")
+    return seconds
 
 
 class Count:

@@ -16,6 +16,7 @@ from .feed import Feed, Position
 from .process import PerProcess
 from .route import ANY_SHAPE
 from .shapes import Mismatch
+from .times import checked_seconds
 from .wire import Bytes, Malformed
 
 _CHANGE, _GAP, _PROGRESS = range(3)
@@ -93,7 +94,7 @@ class Watch:
 
     def poll(self, timeout: float) -> Change | Gap | None:
         """Returns None if nothing has come within `timeout` seconds, or the watch or its client is closed."""
-        found = self._peek(timeout)
+        found = self._peek(checked_seconds("timeout", timeout))
         if found is None:
             return None
         del self._batch.events[0]; return found  # as in __next__()
