@@ -95,10 +95,7 @@ set(lockstep_quick_to_compile
 # For the code in which the tests spend their time. -O1 gives most of the speed of -O2, and compiles in two thirds of
 # its time. At that level, g++ 12 reports the copy of an empty std::optional<bool>.
 set(lockstep_quick_to_run "$<$<CONFIG:Release,Quick>:-O1;-g0;$<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>>")
-option(LOCKSTEP_OPTIMIZE_SIMULATIONS "Off where only a few seeds run" ON)
-if(NOT LOCKSTEP_OPTIMIZE_SIMULATIONS)
-  set(lockstep_quick_to_run "")
-elseif(LOCKSTEP_SANITIZE MATCHES "address")
+if(LOCKSTEP_SANITIZE MATCHES "address")
   set(lockstep_quick_to_run -O1 "$<$<CXX_COMPILER_ID:Clang>:-fsanitize-address-outline-instrumentation>")
 endif()
 

@@ -2,7 +2,7 @@
 """Works on the translation units of a configured build. Run it in the checkout's root.
 
 usage: units.py list BUILD [COMMIT]   print the units, largest first; with COMMIT, those whose own files differ from it
-       units.py parse BUILD FOLDER    check the syntax of the units in FOLDER, with the build's compiler and flags
+       units.py parse BUILD PATH...   check the syntax of these units or folders, with the build's compiler and flags
 
 A unit's own files are its source and all that this includes from the checkout, except the library's headers.
 """
@@ -80,18 +80,23 @@ def list_units(build: str, commit: str | None = None) -> None:
         print(source)
 
 
-def parse_units(build: str, folder: str) -> None:
-    units = [unit for unit in units_of(build) if unit.source.resolve().is_relative_to(ROOT / folder)]
+def parse_units(build: str, *paths: str) -> None:
+    units: list[Unit] = []
+    for path in paths:
+        found = [unit for unit in units_of(build) if unit.source.resolve().is_relative_to(ROOT / path)]
+        if not found:
+            sys.exit(f"{build} has no unit in {path}")
+        units += found
     with ThreadPoolExecutor(int(os.environ.get("CMAKE_BUILD_PARALLEL_LEVEL", 2))) as pool:
         good = sum(pool.map(Unit.parses, units))
-    print(f"{good} of {len(units)} units in {folder} compile")
-    sys.exit(0 if units and good == len(units) else 1)
+    print(f"{good} of {len(units)} units compile")
+    sys.exit(0 if good == len(units) else 1)
 
 
 if __name__ == "__main__":
     if sys.argv[1:2] == ["list"] and len(sys.argv) in (3, 4):
         list_units(*sys.argv[2:])
-    elif sys.argv[1:2] == ["parse"] and len(sys.argv) == 4:
+    elif sys.argv[1:2] == ["parse"] and len(sys.argv) >= 4:
         parse_units(*sys.argv[2:])
     else:
         sys.exit(__doc__)
