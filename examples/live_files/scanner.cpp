@@ -160,6 +160,14 @@ void scanner::descend(const std::string& path) {
   of_.watch(path);
   for (const std::string& name : of_.users.list(path)) listed_[join_path(path, name)] = true;
   if (path.empty()) listed_.erase(own_directory);
+  // An item that was removed while the folder had no watch is in no listing, and has raised no event.
+  const std::string below = join_path(path, "");
+  const seen::items& all = of_.known.all();
+  for (auto each = all.lower_bound(below); each != all.end() && each->first.starts_with(below);) {
+    const std::size_t slash = each->first.find('/', below.size());
+    if (slash == std::string::npos && !each->first.empty()) listed_.try_emplace(each->first, false);
+    each = slash == std::string::npos ? std::next(each) : all.lower_bound(each->first.substr(0, slash) + char{'/' + 1});
+  }
 }
 
 std::optional<finding> scanner::compare(const std::string& path, const due_path& why) {

@@ -38,6 +38,16 @@ TEST_F(live_scenario, a_renamed_folder_is_watched_under_its_new_name_and_its_nei
   EXPECT_EQ(shell("cd node2; echo * */*"), "ab q2 x ab/f q2/later q2/new\n");
 }
 
+// The node reads no events from a folder that has left its name, as from one that it has just placed.
+TEST_F(live_scenario, items_that_are_removed_while_their_folder_is_not_watched_are_removed_everywhere) {
+  settle("cd node1; mkdir -p d/e/empty d/gone; touch d/e/deep d/e/stays d/e.txt d/e0 d/gone/f");
+  node(1).signal(SIGSTOP);
+  shell("cd node1; mv d x; rm -r x/e/empty x/e/deep x/e.txt x/e0 x/gone; mv x d");
+  node(1).signal(SIGCONT);
+  expect_equal();
+  EXPECT_EQ(shell("cd node2; find d"), "d\nd/e\nd/e/stays\n");
+}
+
 TEST_F(live_scenario, an_overflow_of_the_event_queue_loses_no_file) {
   const int files = std::stoi(shell("cat /proc/sys/fs/inotify/max_queued_events")) / 3 + 100;  // three events a file
   if (files > 20'000) GTEST_SKIP() << "this system's event queue is too long to fill";
