@@ -5,6 +5,10 @@
 # skips the stages that have passed the present ones.
 set -eu
 cd "$(dirname "$0")/.."
+[ -e .git ] || {
+  echo "dev: a release is checked in a git checkout, which tells the sources from other files" >&2
+  exit 2
+}
 
 stages='lint tests sanitizers upgrade histories links soak boost arm macos portable searches assertions seeds mutants
   package'

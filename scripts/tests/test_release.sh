@@ -67,3 +67,7 @@ rm source
 expect "after an edit during a stage" "$(open_stages)" soak
 touch source
 expect "open stages after a change" "$(open_stages | wc -w)" "$(scripts/release.sh --list | wc -l)"
+
+rm -rf .git
+release 2 soak
+expect "outside a checkout" "$(calls)" ''
