@@ -37,9 +37,8 @@ endforeach()
 add_test(NAME lockstep_bench_sequencer COMMAND lockstep_bench_sequencer --clients=16 --seconds=0.1 --rounds=1
                                                --leader-timeout=10000)
 set_tests_properties(lockstep_bench_sequencer PROPERTIES LABELS e2e TIMEOUT 120)
-add_test(NAME lockstep_bench_ship COMMAND python3 -B "${CMAKE_CURRENT_SOURCE_DIR}/run.py"
-                                          "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}" ship --rounds=1 --filter=live/100B)
-set_tests_properties(lockstep_bench_ship PROPERTIES LABELS e2e TIMEOUT 300 PASS_REGULAR_EXPRESSION "live/100B .* µs")
+add_test(NAME lockstep_bench_ship COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/test_run.sh" "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
+set_tests_properties(lockstep_bench_ship PROPERTIES LABELS e2e TIMEOUT 300)
 if(TARGET cityhall AND NOT LOCKSTEP_SANITIZE)
   add_test(NAME lockstep_bench_growth COMMAND python3 -B "${CMAKE_CURRENT_SOURCE_DIR}/growth/run.py"
                                               "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}" --quick=1000

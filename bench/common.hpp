@@ -115,12 +115,13 @@ class pinned {
   cpu_set_t before_;
 };
 
-/// Returns a path for benchmark files, in LOCKSTEP_BENCH_DIR or else the working directory.
+/// Returns a path for benchmark files, in LOCKSTEP_BENCH_DIR or else the working directory. Its prefix keeps the user's
+/// own files there from being replaced.
 inline std::string scratch(const std::string& name) {
   const char* const given = std::getenv("LOCKSTEP_BENCH_DIR");
   const std::filesystem::path directory = given ? given : "lockstep-bench-scratch";
   std::filesystem::create_directories(directory);
-  return (directory / name).string();
+  return (directory / ("lockstep-bench-" + name)).string();
 }
 
 /// A directory or file that is removed before and after use.

@@ -20,10 +20,10 @@ import json
 import os
 import platform
 import re
-import shutil
 import statistics
 import subprocess
 import sys
+import tempfile
 from typing import Any, Callable
 
 Row = dict[str, Any]  # one row of a benchmark's JSON
@@ -338,7 +338,7 @@ def main() -> int:
     parser.add_argument("part", nargs="?", choices=PARTS, help="measure only the main rows of this part")
     parser.add_argument("--quick", action="store_true", help="few rounds, in a third of the time")
     parser.add_argument("--filter", type=regex, default="", metavar="REGEX", help="only pairs whose name it matches")
-    parser.add_argument("--rounds", type=int, help="how often each pair is measured (9; quick, or of a part: 3)")
+    parser.add_argument("--rounds", type=int, help="how often each pair is measured (9; of a part: 3)")
     parser.add_argument("--list", action="store_true", help="print the pairs' names, and exit")
     parser.add_argument("--out", metavar="DIR", help="the directory for the report")
     given = parser.parse_intermixed_args()
@@ -347,18 +347,21 @@ def main() -> int:
 
     pairs, problems = find_pairs(given.bin_dir, given.filter or PARTS.get(given.part, ""), given.part)
     if not pairs:
-        parser.error("; ".join(problems) or "--filter matches no name; --list prints them")
+        parser.error("\n".join(dict.fromkeys(problems)) or "--filter matches no name; --list prints them")
     if given.list:
         for pair in pairs:
             print(pair.name)
         return 0
-    rounds = given.rounds or (3 if given.quick or given.part else 9)
+    rounds = given.rounds or (3 if given.part else 9) // (3 if given.quick else 1)
     out = given.out or os.path.join(os.path.abspath(given.bin_dir), os.pardir, "bench-report")
     out = os.path.normpath(out)
-    scratch = os.path.join(out, "scratch")
-    os.makedirs(scratch, exist_ok=True)
-    settings = {"rounds": rounds, "filter": given.filter}
     try:
+        os.makedirs(out, exist_ok=True)
+        files = tempfile.TemporaryDirectory(prefix="scratch-", dir=out)
+    except OSError as error:
+        parser.error(f"cannot write to the directory {out}: {error.strerror}")
+    settings = {"rounds": rounds, "filter": given.filter}
+    with files as scratch:
         for turn in range(rounds):
             for at, pair in enumerate(pairs):
                 if sys.stderr.isatty():
@@ -368,8 +371,6 @@ def main() -> int:
                     pair.measure(scratch, turned=turn % 2 == 1)
         if sys.stderr.isatty():
             print("\r\033[K", end="", file=sys.stderr, flush=True)
-    finally:
-        shutil.rmtree(scratch, ignore_errors=True)
 
     print_table(pairs)
     here = machine()
@@ -379,6 +380,9 @@ def main() -> int:
     write_json(pairs, problems, os.path.join(out, "report.json"), settings)
     if not given.part:
         plot(pairs, out, subtitle)
+    if given.part:
+        print("\nshare: lockstep's rate divided by that of the limit, a bare program that does the same work.")
+        print("Only rows in which each record is awaited have a latency. docs/benchmarks.md explains the names.")
     print(f"\n{subtitle}\nreport: {out}")
     for problem in problems:
         print("run.py: " + problem, file=sys.stderr)
