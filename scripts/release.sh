@@ -77,24 +77,43 @@ hash_of_sources() {
 
 has_passed() { [ "$(cat "build/passed/$1" 2>/dev/null)" = "$sources" ]; }
 
+usage() {
+  echo "usage: ./dev release [STAGE...] [--list | --no-checks | OPTION OF CTEST...]"
+  echo "The stages are $(echo "$stages" | xargs)."
+}
+
+refuse() { # WHAT
+  echo "dev: no $1" >&2
+  usage >&2
+  exit 2
+}
+
 sources=$(hash_of_sources)
 chosen=
 while [ $# != 0 ] && [ "${1#-}" = "$1" ]; do
-  echo "$stages" | xargs -n 1 | grep -qxF -- "$1" || {
-    echo "dev: no stage \`$1\`; the stages are $(echo "$stages" | xargs)" >&2
-    exit 2
-  }
+  echo "$stages" | xargs -n 1 | grep -xF -- "$1" >/dev/null || refuse "stage \`$1\`"
   chosen="$chosen $1"
   shift
 done
-if [ "${1:-}" = --list ]; then
-  for stage in $stages; do
-    if has_passed "$stage"; then echo "$stage: passed"; else echo "$stage: open"; fi
-  done
-  exit 0
-fi
+case ${1:-} in
+  -h | --help)
+    usage
+    exit 0
+    ;;
+  --list)
+    for stage in $stages; do
+      if has_passed "$stage"; then echo "$stage: passed"; else echo "$stage: open"; fi
+    done
+    exit 0
+    ;;
+esac
 
 ./dev deps
+# Only the last stage reads the options, hours later.
+case ${1:-} in
+  --no-checks) ;;
+  --*) ctest --help | grep -qE -- "${1%%=*}([ ,=[]|\$)" || refuse "option \`$1\`" ;;
+esac
 mkdir -p build/passed
 for stage in ${chosen:-$stages}; do
   if [ -z "$chosen" ] && has_passed "$stage"; then

@@ -52,6 +52,8 @@ FAILS=links release 1
 expect "a run that fails" "$(calls)" 'lint --all,sanitizers,upgrade,histories,links'
 release 0 -R chat
 expect "the second run" "$(calls)" 'links,soak,boost,arm,macos,portable,package -R chat'
+release 0 package --tests-regex chat
+expect "with an option of ctest" "$(calls)" 'package --tests-regex chat'
 expect "after a part of the last stage" "$(open_stages)" package
 release 0
 expect "after all stages" "$(open_stages)" ''
@@ -61,6 +63,10 @@ expect "named stages" "$(calls)" 'arm,soak'
 expect "after a stage that passed before has failed" "$(open_stages)" soak
 release 2 arm soap
 expect "with an unknown stage" "$(calls)" ''
+release 2 arm --lst
+expect "with an unknown option" "$(calls)" ''
+release 0 arm --help
+expect "with --help" "$(calls)" ''
 
 EDITS=soak release 0 soak
 rm source
