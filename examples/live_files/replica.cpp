@@ -35,7 +35,7 @@ awaitable<void> replica::open(raft::node_options joining, std::string journal_di
       return answer(each, in.arguments, out.body());
     });
   }
-  co_await journal_.open(space_.on.in, journal_directory);
+  co_await journal_.open(space_.on.in, journal_directory, std::min<std::uint64_t>(joining.log.segment_bytes, 1 << 20));
   co_await doubts_.check_folder();
   // An ignored path is forgotten, so that it does not count as deleted when its pattern is dropped.
   std::vector<std::string> ignored;
@@ -62,6 +62,7 @@ awaitable<void> replica::run() {
 }
 
 awaitable<void> replica::run_parts() {
+  space_.tasks.spawn(journal_.run());
   space_.tasks.spawn(start());
   try {
     co_await space_.tasks.join_passing_cancellation();
@@ -98,6 +99,7 @@ awaitable<void> replica::close() {
 awaitable<void> replica::close_parts() {
   space_.tasks.cancel();
   co_await space_.tasks.join();
+  space_.known.retry_refused();
   if (space_.options.syncs) co_await space_.known.checkpoint(space_.users);
   co_await finish_refill();
 }
@@ -105,6 +107,7 @@ awaitable<void> replica::close_parts() {
 awaitable<void> replica::finish_refill() {
   if (!doubts_.can_finish()) co_return;
   co_await space_.known.checkpoint(space_.users);
+  if (!space_.known.is_written()) co_return;
   co_await journal_.sync();
   doubts_.finish();
 }
@@ -115,7 +118,7 @@ awaitable<void> replica::keep_house() {
     try {
       co_await old_.tidy();
       (void)space_.contents.flush();
-      co_await journal_.compact();
+      co_await journal_.keep_up();
       if (seconds % 600 == 0) space_.contents.drop_partials((space_.on.wall_now() - 1h).time_since_epoch().count());
       if (seconds % 30 == 0) co_await space_.known.checkpoint(space_.users);
       co_await finish_refill();

@@ -63,7 +63,15 @@ void seen::take(const record& next) {
 void seen::write(record next) {
   next.upto = std::max(upto_, applied());
   take(next);
-  append(value_bytes(next).view());
+  offer(next);
+}
+
+void seen::offer(const record& next) {
+  if (append(value_bytes(next).view())) {
+    refused_.erase(next.path);
+  } else {
+    refused_.insert(next.path);
+  }
 }
 
 seen::record seen::root_record() const {
@@ -107,7 +115,15 @@ std::vector<std::string> seen::paths_to_rewrite() const {
 void seen::rewrite(const std::string& path) {
   record now{path, std::nullopt, upto_, unsynced_.contains(path) ? round_ : 0, "", is_in_doubt(path)};
   if (const known_item* const known = find(path)) now.now = *known;
-  append(value_bytes(path.empty() ? root_record() : now).view());
+  offer(path.empty() ? root_record() : now);
+}
+
+void seen::retry_refused() {
+  while (!refused_.empty()) {
+    const std::string path = *refused_.begin();
+    rewrite(path);
+    if (refused_.contains(path)) return;
+  }
 }
 
 awaitable<void> seen::checkpoint(folder& of) {

@@ -25,13 +25,18 @@ class seen {
 
   /// Takes each record of the journal, before begin().
   void load(bytes_view bytes);
-  /// Appends to the journal, and tells how far the group's log is applied. Both are set before begin().
-  std::function<void(bytes_view record)> append;
+  /// Appends to the journal, or returns false if that has no room. It is set before begin().
+  std::function<bool(bytes_view record)> append;
+  /// Tells how far the group's log is applied. It is set before begin().
   std::function<index_t()> applied;
   void begin(const folder& of);
   /// Earlier records can be dropped once rewrite() was called for each of these, in order. Other calls may intervene.
   [[nodiscard]] std::vector<std::string> paths_to_rewrite() const;
   void rewrite(const std::string& path);
+  /// Appends what the journal has refused, as far as it has room now.
+  void retry_refused();
+  /// Whether the journal has every change.
+  [[nodiscard]] bool is_written() const noexcept { return refused_.empty(); }
 
   [[nodiscard]] const known_item* find(const std::string& path) const;
   [[nodiscard]] const items& all() const noexcept { return items_; }
@@ -65,6 +70,7 @@ class seen {
 
   void take(const record& next);
   void write(record next);
+  void offer(const record& next);
   [[nodiscard]] record root_record() const;
 
   items items_;
@@ -78,6 +84,7 @@ class seen {
   std::uint64_t durable_round_ = 0;
   std::map<std::string, std::uint64_t> unsynced_;  // with the round
   std::set<std::string> in_doubt_;
+  std::set<std::string> refused_;  // whose last record is not in the journal
 };
 
 }  // namespace lockstep::live_files

@@ -4,10 +4,10 @@
 
 namespace lockstep::live_files {
 
-awaitable<void> seen_journal::open(examples::env& in, std::string directory) {
+awaitable<void> seen_journal::open(examples::env& in, std::string directory, std::uint64_t segment_bytes) {
   log_options options;
   options.sync = sync_policy::never;  // comparing contents makes up for lost records
-  options.segment_bytes = 1 << 20;
+  options.segment_bytes = segment_bytes;
   auto opened = co_await basic_append_log<examples::env>::open(in, directory, options);
   if (!opened.log) throw std::system_error(errc::corrupt, directory + ": " + opened.report.reason);
   journal_ = std::move(opened.log);
@@ -23,23 +23,29 @@ awaitable<void> seen_journal::open(examples::env& in, std::string directory) {
   known_.append = [this](bytes_view record) {
     try {
       journal_->append(1, record);
+      return true;
     } catch (const std::system_error&) {
-      // The disk is full. After a restart the contents are compared instead.
-      ++lost_records_;
+      return false;  // the disk is full or slow; run() reports a failure
     }
   };
 }
 
-awaitable<void> seen_journal::compact() {
+awaitable<void> seen_journal::run() {
+  const std::error_code why = co_await journal_->failed();
+  if (!journal_->failure()) throw system_error(why);
+  throw system_error(errc::log_failed, journal_->failure_text());
+}
+
+awaitable<void> seen_journal::keep_up() {
+  known_.retry_refused();
   const index_t next = journal_->last().index + 1;
   if (next < std::max(journal_->first_index(), outdated_before_) + 2 * known_.all().size() + 5000) co_return;
-  const std::uint64_t lost = lost_records_;
   const std::vector<std::string> paths = known_.paths_to_rewrite();
-  for (std::size_t i = 0; i < paths.size() && lost_records_ == lost; ++i) {
+  for (std::size_t i = 0; i < paths.size() && known_.is_written(); ++i) {
     known_.rewrite(paths[i]);
     if (i % 1000 == 999) co_await journal_->durable(journal_->last().index);
   }
-  if (lost_records_ != lost) co_return;
+  if (!known_.is_written()) co_return;
   outdated_before_ = journal_->last().index - std::min<index_t>(known_.all().size(), paths.size());
   co_await journal_->sync();
   (void)co_await journal_->compact_prefix(next);

@@ -16,14 +16,17 @@ TEST(live_seen, a_rewritten_journal_doubts_unsynced_paths_after_a_power_loss) {
   const std::unique_ptr<folder> users = open_posix_folder(directory.file(""), syncing);
   seen before;
   before.applied = [] { return index_t{1}; };
-  before.append = [](bytes_view) {};
+  before.append = [](bytes_view) { return true; };
   before.begin(*users);
   before.set("kept", {});
   before.set("erased", {});
   before.erase("erased");
 
   seen after;
-  before.append = [&](bytes_view record) { after.load(record); };
+  before.append = [&](bytes_view record) {
+    after.load(record);
+    return true;
+  };
   for (const std::string& path : before.paths_to_rewrite()) before.rewrite(path);
   EXPECT_TRUE(after.describes(*users));
   EXPECT_FALSE(after.is_in_doubt("kept"));
@@ -34,6 +37,31 @@ TEST(live_seen, a_rewritten_journal_doubts_unsynced_paths_after_a_power_loss) {
                  .view());
   EXPECT_TRUE(after.find("kept") && after.is_in_doubt("kept"));
   EXPECT_TRUE(!after.find("erased") && after.is_in_doubt("erased"));
+}
+
+TEST(live_seen, the_journal_gets_what_it_has_refused_when_it_has_room_again) {
+  seen running;
+  seen restarted;
+  int room = 1;
+  running.applied = [] { return index_t{1}; };
+  running.append = [&](bytes_view record) {
+    if (room == 0) return false;
+    --room;
+    restarted.load(record);
+    return true;
+  };
+  running.set("erased", {});
+  running.erase("erased");
+  running.set("placed", {});
+
+  room = 1;
+  running.retry_refused();
+  EXPECT_FALSE(running.is_written());
+  room = 1;
+  running.retry_refused();
+  EXPECT_TRUE(running.is_written());
+  EXPECT_FALSE(restarted.find("erased"));
+  EXPECT_TRUE(restarted.find("placed"));
 }
 
 }  // namespace

@@ -57,6 +57,18 @@ INSTANTIATE_TEST_SUITE_P(unpacked, live_backup,
                          testing::Values("rm -r node2 && tar xf backup.tar",  // ext4 tends to reuse the inode number
                                          "mv node2 away && cp -r copy node2"));
 
+TEST_F(live_safety, a_node_whose_journal_fails_stops_and_names_it) {
+  start_all();
+  settle("echo 1 >node1/doc");
+  shell("mv .replication/node2/seen away");
+  EXPECT_NE(node(2).wait_exit(), 0);
+  EXPECT_THAT(node(2).describe(), testing::HasSubstr("node2/seen"));
+  shell("mv away .replication/node2/seen; echo 2 >node2/doc");
+  start(2);
+  expect_equal();
+  EXPECT_EQ(shell("ls node1; cat node1/doc"), "doc\n2\n");
+}
+
 TEST_F(live_safety, a_restart_does_not_forget_that_the_folder_was_replaced) {
   start_all();
   settle("echo old >node1/doc; echo same >node1/kept");
