@@ -73,7 +73,10 @@ class memory_disk::directory final : public folder {
     if (!open(path)) disk_.make(full(path), item_kind::file);
     return open(path);
   }
-  void make_folder(const std::string& path) override { disk_.make(full(path), item_kind::folder); }
+  void make_folder(const std::string& path) override {
+    disk_.make(full(path), item_kind::folder);
+    report_folder(path);
+  }
   void make_link(const std::string& path, const std::string& target) override {
     disk_.make(full(path), item_kind::link)->content = target;
   }
@@ -92,7 +95,8 @@ class memory_disk::directory final : public folder {
     if (this == &disk_.users() && &to == &disk_.state()) disk_.before_move(path);
     if (this == &disk_.state() && &to == &disk_.users()) disk_.before_move(to_path);
     const std::string a = full(path);
-    const std::string b = dynamic_cast<directory&>(to).full(to_path);
+    const directory& other = dynamic_cast<directory&>(to);
+    const std::string b = other.full(to_path);
     if (!disk_.find(a) || !disk_.has_parent(b) || (how == move_mode::exchange && !disk_.find(b))) {
       return std::make_error_code(std::errc::no_such_file_or_directory);
     }
@@ -101,12 +105,18 @@ class memory_disk::directory final : public folder {
     const names displaced = disk_.cut_out(b);
     disk_.put_in(b, disk_.cut_out(a));
     if (how == move_mode::exchange) disk_.put_in(a, displaced);
+    if (is_folder(path) || other.is_folder(to_path)) {
+      report_folder(path);
+      other.report_folder(to_path);
+    }
     return {};
   }
   std::error_code erase(const std::string& path) override {
     if (!list(path).empty()) return std::make_error_code(std::errc::directory_not_empty);
-    return disk_.names_.erase(full(path)) != 0 ? std::error_code()
-                                               : std::make_error_code(std::errc::no_such_file_or_directory);
+    const bool was_folder = is_folder(path);
+    if (disk_.names_.erase(full(path)) == 0) return std::make_error_code(std::errc::no_such_file_or_directory);
+    if (was_folder) report_folder(path);
+    return {};
   }
 
   [[nodiscard]] std::uint64_t free_bytes() const override { return disk_.is_full() ? 0 : UINT64_MAX; }
@@ -122,6 +132,13 @@ class memory_disk::directory final : public folder {
     inode_ptr found = disk_.find(full(path));
     if (!found) throw std::system_error(std::make_error_code(std::errc::no_such_file_or_directory));
     return found;
+  }
+  [[nodiscard]] bool is_folder(const std::string& path) const {
+    const inode_ptr found = disk_.find(full(path));
+    return found && found->is.kind == item_kind::folder;
+  }
+  void report_folder(const std::string& path) const {
+    if (this == &disk_.users() && disk_.on_folder) disk_.on_folder(path);
   }
 
   memory_disk& disk_;

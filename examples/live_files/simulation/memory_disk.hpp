@@ -38,6 +38,8 @@ class memory_disk {
   std::function<awaitable<void>()> wait_for_disk;
   /// Called between the node's last look at a path of the user's folder and its move.
   std::function<void(const std::string& path)> before_move;
+  /// Called after a folder has come to a path of the user's folder, or has left it. May be empty.
+  std::function<void(const std::string& path)> on_folder;
 
  private:
   class directory;

@@ -10,6 +10,7 @@
 // `simulated_files links` instead saves large files and bursts behind slow links, without faults.
 #include "live_files/replica.hpp"
 #include "live_files/simulation/memory_disk.hpp"
+#include "live_files/simulation/memory_watcher.hpp"
 #include "live_files/simulation/user.hpp"
 
 #include <lockstep/base/program_arguments.hpp>
@@ -27,6 +28,7 @@ struct site {
   std::optional<user> editor;
   sim::node* computer = nullptr;
   replica* running = nullptr;
+  memory_watcher* watching = nullptr;  // while it runs
   duration full_until{0};
   duration raced_at{-1};
 };
@@ -37,6 +39,7 @@ awaitable<void> take_part(sim::env& env, site& at, node_id id, std::uint64_t log
   options.id = id;
   options.unsynced_bytes = 8 * store::room_for(0);
   replica self(env, options, at.disk.users(), at.disk.state());
+  memory_watcher watcher(self.space(), at.disk);
   raft::node_options joining;
   joining.cluster = default_cluster;
   joining.directory = "/raft";
@@ -48,10 +51,12 @@ awaitable<void> take_part(sim::env& env, site& at, node_id id, std::uint64_t log
   basic_server<sim::env> server(env, address(joining.members[id]), serving);
   self.member().serve_on(server);
   at.running = &self;
+  at.watching = &watcher;
   const std::shared_ptr<void> at_end(nullptr, [&at](void*) { at.running = nullptr; });
   task_group running(env.get_executor());
   running.spawn(server.run());
   running.spawn(self.run());
+  running.spawn(watcher.run());
   first_failure failure;
   co_await failure.of(running.join_passing_cancellation());
   co_await failure.of(self.close());  // a log that is still open must not be destroyed
@@ -68,7 +73,9 @@ class scenario {
     run_.on_fault = std::bind_front(&scenario::hit, this);
     sim::fault_plan_options faults;
     faults.lasts = 40s;
-    for (duration at{0}; at < faults.lasts; at += duration(random_.below(1'000'000'000 >> random_.below(12)))) {
+    // Each restart compares the whole folder, so a missed event shows only in the edits after the faults.
+    const duration edits_last = faults.lasts + 5s;
+    for (duration at{0}; at < edits_last; at += duration(random_.below(1'000'000'000 >> random_.below(12)))) {
       run_.in().at(at, [this] {
         site& where = sites_[random_.below(3)];
         if (!where.disk.is_full()) note(where, act(where));
@@ -76,6 +83,7 @@ class scenario {
     }
     run_.chaos(faults);
     run_.calm();
+    run_.in().run_for(std::max(edits_last - run_.in().elapsed(), duration(0)));
     is_calm_ = true;
     for (site& each : sites_) each.editor->close();
     settle();
@@ -147,19 +155,27 @@ class scenario {
     site& at = sites_[id - 1];
     const std::string name = "n" + std::to_string(id);
     at.editor.emplace(at.disk, ledger_, run_.random("user of " + name), [&at](const std::string& path, hint what) {
-      if (at.running) at.running->space().look_at(path, what);
+      if (at.running) at.watching->raise(path, what);
     });
     at.disk.now_ns = [this, &at] {
       return (sim::wall_begin + run_.in().elapsed() + at.computer->clock.wall_offset).count();
     };
     at.disk.is_full = [this, &at] { return !is_calm_ && run_.in().elapsed() < at.full_until; };
-    // A user saves at the worst moment, but does not guess the name of a conflict copy.
+    // A user saves or removes at the worst moment, but does not guess the name of a conflict copy.
     at.disk.before_move = [this, &at](const std::string& path) {
       if (path.find("(conflict") != std::string::npos && !at.disk.users().look(path)) return;
-      if (is_calm_ || at.disk.is_full() || !random_.chance(0.05)) return;
+      if (is_calm_ || at.disk.is_full()) return;
+      if (!parent_of(path).empty() && random_.chance(0.2)) remove_next(at, path);
+      if (!random_.chance(0.05)) return;
       if (std::exchange(at.raced_at, run_.in().elapsed()) != run_.in().elapsed()) note(at, at.editor->save(path));
     };
     at.computer = &run_.add(name, [&at, id](sim::env& env) { return take_part(env, at, id); });
+  }
+
+  void remove_next(site& at, const std::string& path) {
+    run_.in().at(run_.in().elapsed() + 1us, [this, &at, path] {
+      if (!is_calm_) note(at, at.editor->remove(path));
+    });
   }
 
   std::string act(site& at) {
@@ -202,6 +218,7 @@ class scenario {
       const std::string& name = each.computer->name;
       if (!each.running) return name + " does not run: " + each.computer->failure_text();
       for (const auto& [path, why] : each.running->skipped()) return name + " skips " + path + ": " + why;
+      if (each.watching->has_unread()) return name + " has events to read";
       if (each.running->to_send() != 0) return name + " has paths to send";
       if (each.running->incoming().waiting() != 0) return name + " has paths to place";
       if (each.running->space().on.applied() != sites_[0].running->space().on.applied()) return name + " is behind";

@@ -44,7 +44,7 @@ struct ledger {
 
 class user {
  public:
-  /// @param tell  takes the place of inotify.
+  /// @param tell  raises the event of a change. The disk raises those of a folder's arrival and departure.
   user(memory_disk& on, ledger& notes, sim::random_stream random, std::function<void(const std::string&, hint)> tell)
       : disk_(on), folder_(on.users()), ledger_(notes), random_(random), tell_(std::move(tell)) {}
 
@@ -52,13 +52,13 @@ class user {
   std::string do_something() try {
     const std::string path = some_path();
     switch (random_.below(21)) {
-      case 0: remove(path); return "removes " + path;
+      case 0: return remove(path);
       case 1:
       case 2: return rename(path, some_path());
       case 3: folder_.make_link(path, "elsewhere"); break;
       case 4: chmod(path); break;
-      case 5:
-      case 6: folder_.make_folder(path); break;
+      case 5: folder_.make_folder(path); break;
+      case 6: folder_.make_folder(path); return save(join_path(path, "a"));
       case 7: return keep_open(path);
       case 8:
       case 9:
@@ -70,7 +70,7 @@ class user {
       case 15: return retag(some_file(), path);
       default: return save(path);
     }
-    tell(path, hint::unknown);
+    tell(path, hint::found);
     return "makes or chmods " + path;
   } catch (const std::system_error&) {
     return "";
@@ -92,6 +92,13 @@ class user {
     return "saves " + (ledger_.saved[hash_of(as_bytes(text))] = name + " at " + path);
   } catch (const std::system_error&) {
     return "";
+  }
+
+  std::string remove(const std::string& path) {
+    for (const std::string& name : folder_.list(path)) remove(join_path(path, name));
+    give_up(path);
+    if (!erase(path)) tell(path, hint::gone);
+    return "removes " + path;
   }
 
   /// Moves a file out of the folder, unless one is outside already.
@@ -228,15 +235,10 @@ class user {
   void give_up(const std::string& path) {
     for (const auto& [below, each] : items_in(folder_, path)) ledger_.given_up.insert(each.hash);
   }
-  void remove(const std::string& path) {
-    for (const std::string& name : folder_.list(path)) remove(join_path(path, name));
-    give_up(path);
-    if (!erase(path)) tell(path, hint::gone);
-  }
   std::string rename(const std::string& from, const std::string& to) {
     if (folder_.move(from, folder_, to, move_mode::no_replace)) return "";
     tell_(from, hint::gone);
-    tell(to, hint::unknown);
+    tell(to, hint::found);
     return "renames " + from + " to " + to;
   }
   void chmod(const std::string& path) {
