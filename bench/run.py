@@ -204,15 +204,20 @@ def find_pairs(bin_dir: str, pattern: str, part: str | None = None) -> tuple[lis
     return list(pairs.values()), problems
 
 
+def three_digits(value: float) -> str:
+    """Rounds to three significant digits, without an exponent from 1,000 on."""
+    return f"{float(f'{value:.3g}'):g}"
+
+
 def with_prefix(value: float, unit: str) -> str:
     if unit == "B/s":
         for size, binary in ((2**30, "Gi"), (2**20, "Mi"), (2**10, "Ki")):
             if value >= size:
-                return f"{value / size:.3g} {binary}{unit}"
+                return f"{three_digits(value / size)} {binary}{unit}"
     for factor, prefix in ((1e9, "G"), (1e6, "M"), (1e3, "k")):
         if value >= factor:
-            return f"{value / factor:.3g} {prefix}{unit}"
-    return f"{value:.3g} {unit}"
+            return f"{three_digits(value / factor)} {prefix}{unit}"
+    return f"{three_digits(value)} {unit}"
 
 
 def number(value: float) -> str:
@@ -378,11 +383,11 @@ def main() -> int:
                 f"{rounds} round{'s' if rounds > 1 else ''}")
     problems += [f"{pair.name}: {pair.error}" for pair in pairs if pair.error]
     write_json(pairs, problems, os.path.join(out, "report.json"), settings)
-    if not given.part:
-        plot(pairs, out, subtitle)
     if given.part:
         print("\nshare: lockstep's rate divided by that of the limit, a bare program that does the same work.")
         print("Only rows in which each record is awaited have a latency. docs/benchmarks.md explains the names.")
+    else:
+        plot(pairs, out, subtitle)
     print(f"\n{subtitle}\nreport: {out}")
     for problem in problems:
         print("run.py: " + problem, file=sys.stderr)

@@ -15,3 +15,6 @@ LOCKSTEP_BENCH_DIR=$folder "$1/lockstep_bench_ship" --benchmark_filter=live/100B
 [ "$(cd "$folder" && find . -type f | sort | xargs)" = './report.json ./scratch/mine ./ship-live/mine' ]
 
 run "$1" --out "$folder/report.json" 2>&1 | grep 'cannot write to the directory'
+
+rates='import run; print(run.with_prefix(1012 * 2**20, "B/s"), run.with_prefix(999_800, "/s"), run.with_prefix(1234, "/s"))'
+[ "$(PYTHONPATH=$(dirname "$0") python3 -B -c "$rates")" = '1010 MiB/s 1000 k/s 1.23 k/s' ]

@@ -17,12 +17,12 @@ sys.path += [str(BENCH), str(BENCH / "prkdb")]
 from contests import HEADLINE_SECONDS, Contest, Setting, contests
 from device_writes import device_writes_text
 from instructions import count_instructions, counts_text
-from run import regex
+from run import regex, three_digits
 from workloads import workloads
 
 
 def spread(ratios: list[float]) -> str:
-    return f"{statistics.median(ratios):.3g} ({min(ratios):.3g}–{max(ratios):.3g})"
+    return f"{three_digits(statistics.median(ratios))} ({three_digits(min(ratios))}–{three_digits(max(ratios))})"
 
 
 def measure(contest: Contest, turn: int) -> tuple[float, float]:
