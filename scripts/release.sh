@@ -88,32 +88,39 @@ refuse() { # WHAT
   exit 2
 }
 
-sources=$(hash_of_sources)
+# Only the last stage reads the options, hours later, and ctest ignores those that it does not know.
+check_options() {
+  [ "$*" != --no-checks ] || return 0
+  for option in "$@"; do
+    case $option in
+      -j[0-9]*) ;;
+      -*) ctest --help | grep -oE -- '(^  |, ?)-[-A-Za-z]+' | tr -d ' ,' | grep -xF -- "${option%%=*}" >/dev/null ||
+        refuse "option \`$option\` of ctest" ;;
+    esac
+  done
+}
+
 chosen=
 while [ $# != 0 ] && [ "${1#-}" = "$1" ]; do
   echo "$stages" | xargs -n 1 | grep -xF -- "$1" >/dev/null || refuse "stage \`$1\`"
   chosen="$chosen $1"
   shift
 done
-case ${1:-} in
-  -h | --help)
-    usage
-    exit 0
-    ;;
-  --list)
-    for stage in $stages; do
-      if has_passed "$stage"; then echo "$stage: passed"; else echo "$stage: open"; fi
-    done
-    exit 0
-    ;;
-esac
+for option in "$@"; do
+  [ "$option" = -h ] || [ "$option" = --help ] || continue
+  usage
+  exit 0
+done
+sources=$(hash_of_sources)
+if [ "${1:-}" = --list ]; then
+  for stage in $stages; do
+    if has_passed "$stage"; then echo "$stage: passed"; else echo "$stage: open"; fi
+  done
+  exit 0
+fi
 
 ./dev deps
-# Only the last stage reads the options, hours later.
-case ${1:-} in
-  --no-checks) ;;
-  --*) ctest --help | grep -qE -- "${1%%=*}([ ,=[]|\$)" || refuse "option \`$1\`" ;;
-esac
+check_options "$@"
 mkdir -p build/passed
 for stage in ${chosen:-$stages}; do
   if [ -z "$chosen" ] && has_passed "$stage"; then

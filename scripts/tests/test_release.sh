@@ -52,8 +52,8 @@ FAILS=links release 1
 expect "a run that fails" "$(calls)" 'lint --all,sanitizers,upgrade,histories,links'
 release 0 -R chat
 expect "the second run" "$(calls)" 'links,soak,boost,arm,macos,portable,package -R chat'
-release 0 package --tests-regex chat
-expect "with an option of ctest" "$(calls)" 'package --tests-regex chat'
+release 0 package --tests-regex chat -VV -j2
+expect "with options of ctest" "$(calls)" 'package --tests-regex chat -VV -j2'
 expect "after a part of the last stage" "$(open_stages)" package
 release 0
 expect "after all stages" "$(open_stages)" ''
@@ -65,7 +65,11 @@ release 2 arm soap
 expect "with an unknown stage" "$(calls)" ''
 release 2 arm --lst
 expect "with an unknown option" "$(calls)" ''
-release 0 arm --help
+release 2 -R chat --lst
+expect "with an unknown second option" "$(calls)" ''
+release 2 -Z
+expect "with an unknown short option" "$(calls)" ''
+release 0 arm -R chat --help
 expect "with --help" "$(calls)" ''
 
 EDITS=soak release 0 soak
