@@ -64,6 +64,10 @@ add_test(NAME sim.canary COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/check_canary.sh" "
 add_test(NAME sim.command_line COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/check_command_line.sh" "$<TARGET_FILE:sim_run>")
 add_test(NAME sim.catalogue COMMAND "${lockstep_mutants}/check.sh")
 set_tests_properties(sim.canary sim.catalogue sim.command_line PROPERTIES LABELS sim.scenarios TIMEOUT 600 COST 20)
+if(LOCKSTEP_SIM_MUTANTS)
+  add_test(NAME sim.stopped_search COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/check_stopped_search.sh" "$<TARGET_FILE:sim_run>")
+  set_tests_properties(sim.stopped_search PROPERTIES LABELS sim.scenarios TIMEOUT 600)
+endif()
 if(NOT LOCKSTEP_SANITIZE)  # which places everything where it wants
   add_test(NAME sim.aslr COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/check_aslr.sh" "$<TARGET_FILE:sim_run>")
   set_tests_properties(sim.aslr PROPERTIES LABELS sim.scenarios TIMEOUT 600 COST 20 SKIP_RETURN_CODE 77)

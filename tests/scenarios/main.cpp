@@ -40,7 +40,7 @@ constexpr const char* exit_codes = R"(
 Exit codes:
   0  no seed failed; with --mutants: every mutant was killed
   1  a seed failed (the last line on standard output replays it), or its second run differed;
-     with --mutants: a mutant survived
+     with --mutants: a mutant survived, or a search was stopped from outside
   2  the command line is wrong)";
 
 class examples_first : public CLI::Formatter {

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <atomic>
 #include <chrono>
 #include <csignal>
@@ -253,6 +254,12 @@ std::string how_it_died(int status) {
   return strsignal(WTERMSIG(status));
 }
 
+// A user, a resource limit or a system that is out of memory sends these. They prove nothing about the mutant.
+bool was_stopped_from_outside(int status) {
+  constexpr std::array signals{SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGTERM, SIGXCPU};
+  return WIFSIGNALED(status) && std::ranges::count(signals, WTERMSIG(status)) != 0;
+}
+
 // Runs `find` in a child process, so that a crash or a hang does not end sim_run.
 template <class Find>
 mutant_row in_a_child(const mutant_info& bug, Find find) {
@@ -279,6 +286,10 @@ mutant_row in_a_child(const mutant_info& bug, Find find) {
   int status = 0;
   waitpid(child, &status, 0);
   if (WIFEXITED(status) && WEXITSTATUS(status) == 0) return row_from(json::parse(text));
+  if (was_stopped_from_outside(status)) {
+    throw std::runtime_error("the search for " + std::string(bug.name) +
+                             " was stopped from outside: " + how_it_died(status));
+  }
   mutant_row row;
   row.name = bug.name;
   row.block = bug.block;
