@@ -113,12 +113,13 @@ TEST_F(upgrade, raft_group_node_by_node_while_clients_write) {
     peers += (id == 1 ? "" : ",") + std::to_string(id) + "=" + at[id];
     endpoints += (id == 1 ? "" : ",") + at[id];
   }
-  const auto start_node = [&](const std::string& program, int id) {
+  const auto command_of = [&](const std::string& program, int id) {
     // Snapshots and short logs, so that old nodes also get snapshots of new ones, and the reverse.
-    return start({program, "--id", std::to_string(id), "--listen", at[id], "--peer", peers, "--data-dir",
-                  path("node" + std::to_string(id)), "--no-shell", "--snapshot-bytes", "2048", "--keep-log-bytes", "1",
-                  "--log-segment-bytes", "64k"});
+    return std::vector<std::string>({program, "--id", std::to_string(id), "--listen", at[id], "--peer", peers,
+                                     "--data-dir", path("node" + std::to_string(id)), "--no-shell", "--snapshot-bytes",
+                                     "2048", "--keep-log-bytes", "1", "--log-segment-bytes", "64k"});
   };
+  const auto start_node = [&](const std::string& program, int id) { return start(command_of(program, id)); };
   std::map<int, std::unique_ptr<process>> nodes;
   for (int id = 1; id <= 3; ++id) nodes[id] = start_node(released("raft_node"), id);
   writer clients({released("raft_ctl"), "--endpoints", endpoints});
@@ -130,6 +131,24 @@ TEST_F(upgrade, raft_group_node_by_node_while_clients_write) {
     clients.wait_for(30);
   }
   const int written = clients.stop();
+
+  // Once a session has opened after the upgrade, 0.3.0 stops on a member's snapshot. It must damage nothing.
+  std::string said;
+  const auto release_stops = [&] {
+    (void)run({today("raft_ctl"), "--endpoints", at[3], "put", "opens", "a session"});
+    (void)run({today("raft_ctl"), "--endpoints", at[3], "snapshot"});
+    stop(nodes[3]);
+    process old(command_of(released("raft_node"), 3));
+    if (old.out().try_wait_for("^ready: ", 0, default_deadline)) old.signal(SIGINT);
+    (void)old.wait_exit();
+    said = old.describe();
+    nodes[3] = start_node(today("raft_node"), 3);
+    return said.find("cannot decode the table of sessions") != std::string::npos;
+  };
+  if (is_from("779d319")) {
+    EXPECT_TRUE(eventually(release_stops)) << said;
+  }
+
   for (int id = 1; id <= 3; ++id) {
     for (int key = 1; key <= written; key += written / 20) {
       const std::string n = std::to_string(key);
@@ -187,6 +206,12 @@ TEST_F(upgrade, service_node_by_node_while_old_and_new_clients_write) {
     return others().find(refusal) != std::string::npos;
   };
   EXPECT_TRUE(eventually(is_refused)) << others() << nodes[3]->describe();
+  clients.wait_for(20);
+
+  // The release has damaged nothing: the node returns, and is part of the majority.
+  nodes[3]->kill();
+  start_node(today("lock_service"), 3);
+  stop(nodes[1]);
   clients.wait_for(20);
 }
 
