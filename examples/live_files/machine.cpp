@@ -82,11 +82,14 @@ void machine::apply(const raft::entry& next, byte_buffer& result) {
     const bool is_rename = each.is && each.is->kind == item_kind::folder && is_path(each.content);
     if (is_rename && all->author != id_) on_renamed(each.content, each.path);
   }
-  if (all->author == id_) own_session_ = std::max(own_session_, next.session);
+  if (all->author == id_ && next.session > own_session_) {
+    own_session_ = next.session;
+    own_session_since_ = next.at.index;
+  }
   const bool is_stale = all->author == id_ && next.session < own_session_;
   history_.make_room_for(2 * tree_.all().size());  // so that the removal of everything can be undone
   for (difference& each : changed) {
-    if (is_stale && each.before && each.before->version > own_session_)
+    if (is_stale && each.before && each.before->version >= own_session_since_)
       overtaken_.emplace(each.path, each.before->version);
     on_changed(each.path);
     history_.add(

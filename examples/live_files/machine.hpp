@@ -65,7 +65,8 @@ class machine {
   tree tree_;
   history history_;
   std::uint64_t time_ns_ = 0;
-  index_t own_session_ = 0;  // the newest; its id is the index at which it was opened
+  index_t own_session_ = 0;        // the newest; ids grow, but are no log indexes
+  index_t own_session_since_ = 0;  // the index of its first change
   std::set<std::pair<std::string, index_t>> overtaken_;
 };
 

@@ -16,10 +16,12 @@ class live_machine : public testing::Test, public raft::snapshot_sink {
   static content_hash hash_of_text(const std::string& text) { return hash_of(as_bytes(text)); }
 
   /// The file is named after its text.
-  void save(index_t session, const std::string& text) {
-    change made{2, {}};
+  void save(index_t session, const std::string& text) { save(session, 2, text, text); }
+  void save(index_t session, node_id author, const std::string& path, const std::string& text) {
+    change made{author, {}};
     edit& one = made.edits.emplace_back();
-    one.path = one.content = text;
+    one.path = path;
+    one.content = text;
     one.way = content_way::inside;
     one.is.emplace().kind = item_kind::file;
     one.is->size = text.size();
@@ -83,6 +85,18 @@ TEST_F(live_machine, a_synced_content_replaces_a_copy_that_a_crash_may_have_left
   EXPECT_FALSE(contents.has_fresh(hash));
   EXPECT_EQ(contents.open(hash)->look().inode, inode);
   EXPECT_EQ(contents.bytes(), store::room_for(1));
+}
+
+TEST_F(live_machine, a_late_edit_of_a_killed_incarnation_is_noticed_whatever_the_sessions_ids) {
+  for (const index_t base : {index_t{0}, index_t{1} << 40}) {
+    const index_t killed = base + ++last;
+    const index_t restarted = base + ++last;
+    save(killed, 1, "file", "first");
+    save(restarted, 1, "file", "newest");
+    EXPECT_FALSE(files.was_overtaken("file", last - 1));
+    save(killed, 1, "file", "late");
+    EXPECT_TRUE(files.was_overtaken("file", last - 1)) << "with ids from " << base;
+  }
 }
 
 TEST_F(live_machine, a_retried_change_does_not_store_a_placed_content_again) {
