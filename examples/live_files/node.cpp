@@ -5,6 +5,8 @@
 
 #include <lockstep/async/first_failure.hpp>
 
+#include <filesystem>
+
 namespace lockstep::live_files {
 
 using namespace std::chrono_literals;
@@ -46,7 +48,10 @@ awaitable<std::unique_ptr<node>> node::open(real::env& env, node_options options
   joining.on_damage = examples::warn_of_damage;
   raft::member_options with;
   with.operators = options.operators;
-  co_await made->self_.open(joining, options.state + "/seen", with);
+  const std::string journal = options.state + "/seen";
+  if (std::filesystem::exists(joining.directory + "/log") && std::filesystem::is_empty(journal))
+    log->warn("{} is missing: no file counts as deleted, and one that differs becomes a conflict copy", journal);
+  co_await made->self_.open(joining, journal, with);
   made->serve_members();
   made->serve_status();
   server_options serving;
@@ -81,6 +86,7 @@ awaitable<void> node::close() {
   first_failure failure;
   co_await failure.of(looking_.join());
   co_await failure.of(self_.close());
+  log_lagging_journal();
   co_await failure.of(server_->close());
   failure.rethrow();
 }
@@ -106,6 +112,15 @@ void node::log_conflicts() {
   logged_conflicts_ = now;
 }
 
+void node::log_lagging_journal() {
+  const bool lags = !self_.space().known.is_written();
+  if (std::exchange(has_logged_lag_, lags) || !lags) return;
+  log_->warn(
+      "{}/seen has no room for the last changes: make room before you stop this node, or its next start may make "
+      "conflict copies and bring deleted files back",
+      options_.state);
+}
+
 /// Polls if the system has too few watches, and sweeps for changes without an event, such as writes to a mapping.
 awaitable<void> node::keep_looking() {
   bool has_told = false;
@@ -119,6 +134,7 @@ awaitable<void> node::keep_looking() {
     if (is_news && !now.empty()) log_->error("{}", now);
     if (watcher_.is_incomplete() && !std::exchange(has_told, true)) log_->warn(watcher::too_few_watches);
     log_conflicts();
+    log_lagging_journal();
     // A poll that is still running is not started over.
     const bool polls = watcher_.is_incomplete() && self_.to_send() < most_edits;
     const sweep why = polls || is_news ? sweep::missed_hints : sweep::routine;

@@ -48,6 +48,7 @@ class node {
   awaitable<void> log_leaders();
   awaitable<void> keep_looking();
   void log_conflicts();
+  void log_lagging_journal();
 
   // --- defined in promotion.cpp
   awaitable<std::string> why_not_promote(node_id learner, time_point deadline);
@@ -73,6 +74,7 @@ class node {
   std::optional<members::registrar> registrar_;  // set by open()
   std::unique_ptr<server> server_;
   std::set<std::string> logged_conflicts_;
+  bool has_logged_lag_ = false;  // of the journal, since it was last complete
   task_group looking_;
 };
 

@@ -9,7 +9,12 @@ awaitable<void> seen_journal::open(examples::env& in, std::string directory, std
   options.sync = sync_policy::never;  // comparing contents makes up for lost records
   options.segment_bytes = segment_bytes;
   auto opened = co_await basic_append_log<examples::env>::open(in, directory, options);
-  if (!opened.log) throw std::system_error(errc::corrupt, directory + ": " + opened.report.reason);
+  if (!opened.log) {
+    throw std::system_error(
+        errc::corrupt,
+        directory + " is damaged. This journal holds no files: move it away, and start the node again. The damage: " +
+            opened.report.reason);
+  }
   journal_ = std::move(opened.log);
   const index_t last = journal_->last().index;
   basic_cursor<examples::env> reader(*journal_, journal_->first_index());

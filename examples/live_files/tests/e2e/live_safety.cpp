@@ -61,12 +61,25 @@ TEST_F(live_safety, a_node_whose_journal_fails_stops_and_names_it) {
   start_all();
   settle("echo 1 >node1/doc");
   shell("mv .replication/node2/seen away");
-  EXPECT_NE(node(2).wait_exit(), 0);
+  EXPECT_EQ(node(2).wait_exit(), 70);
   EXPECT_THAT(node(2).describe(), testing::HasSubstr("node2/seen"));
   shell("mv away .replication/node2/seen; echo 2 >node2/doc");
   start(2);
   expect_equal();
   EXPECT_EQ(shell("ls node1; cat node1/doc"), "doc\n2\n");
+}
+
+TEST_F(live_safety, a_node_without_its_damaged_journal_keeps_both_versions) {
+  start_all();
+  settle("echo old >node1/doc; echo 1 >node1/dropped");
+  stop(2);
+  shell("truncate -s 100 .replication/node2/seen/0*; echo new >node2/doc; rm node2/dropped");
+  EXPECT_THAT([this] { start(2); }, testing::ThrowsMessage<std::runtime_error>(testing::HasSubstr("move it away")));
+  EXPECT_EQ(node(2).wait_exit(), 7);
+  shell("mv .replication/node2/seen away");
+  (void)start(2).err().wait_for("seen is missing: no file counts as deleted");
+  expect_equal();
+  EXPECT_EQ(shell("cd node1; cat doc doc?* dropped"), "old\nnew\n1\n");
 }
 
 TEST_F(live_safety, a_restart_does_not_forget_that_the_folder_was_replaced) {
