@@ -91,11 +91,19 @@ refuse() { # WHAT
 # Only the last stage reads the options, hours later, and ctest ignores those that it does not know.
 check_options() {
   [ "$*" != --no-checks ] || return 0
+  may_be_value=
   for option in "$@"; do
     case $option in
-      -j[0-9]*) ;;
-      -*) ctest --help | grep -oE -- '(^  |, ?)-[-A-Za-z]+' | tr -d ' ,' | grep -xF -- "${option%%=*}" >/dev/null ||
-        refuse "option \`$option\` of ctest" ;;
+      -j[0-9]*) may_be_value= ;;
+      -*)
+        ctest --help | grep -oE -- '(^  |, ?)-[-A-Za-z]+' | tr -d ' ,' | grep -xF -- "${option%%=*}" >/dev/null ||
+          refuse "option \`$option\` of ctest"
+        may_be_value=yes
+        ;;
+      *)
+        [ -n "$may_be_value" ] || refuse "stage may follow an option: \`$option\`"
+        may_be_value=
+        ;;
     esac
   done
 }

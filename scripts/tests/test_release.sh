@@ -67,6 +67,8 @@ release 2 arm --lst
 expect "with an unknown option" "$(calls)" ''
 release 2 -R chat --lst
 expect "with an unknown second option" "$(calls)" ''
+release 2 -R chat lint
+expect "with a stage after an option" "$(calls)" ''
 release 2 -Z
 expect "with an unknown short option" "$(calls)" ''
 release 0 arm -R chat --help
