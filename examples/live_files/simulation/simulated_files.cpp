@@ -210,7 +210,8 @@ class scenario {
     at.editor->close();
     const tree::items in_folder = items_in(at.disk.users());
     at.disk.lose_power(random_);
-    ledger_.cut_off.merge(missing_from(at.disk.users(), in_folder));
+    // A copy at another path does not save the text: the group may have replaced that one already.
+    ledger_.cut_off.merge(thinned_out_in(at.disk.users(), in_folder));
   }
 
   std::optional<std::string> unfinished() {

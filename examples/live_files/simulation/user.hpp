@@ -34,6 +34,14 @@ inline std::set<content_hash> missing_from(const folder& now, const tree::items&
   return missing;
 }
 
+/// The contents of which `now` has fewer copies than `all`.
+inline std::set<content_hash> thinned_out_in(const folder& now, const tree::items& all) {
+  std::multiset<content_hash> missing;
+  for (const auto& [path, each] : all) missing.insert(each.hash);
+  for (const auto& [path, each] : items_in(now)) (void)missing.extract(each.hash);
+  return {missing.begin(), missing.end()};
+}
+
 struct ledger {
   std::map<content_hash, std::string> saved;  ///< each text, and where it was saved
   std::set<content_hash> given_up;            ///< overwritten or deleted by a user
