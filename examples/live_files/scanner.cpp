@@ -366,7 +366,7 @@ bool scanner::may_be_outdated(const finding& found) const {
   const item& is = *found.what.is;
   const item* const agreed = of_.files.all().find(path);
   if (!agreed) return false;
-  if (doubts_.suspects(path)) return true;
+  if (doubts_.suspects(path) || of_.awaits_own_copy(path)) return true;
   const known_item* const known = of_.known.find(path);
   if (of_.known.is_in_doubt(path)) {
     const bool may_be_damaged = known && known->disk.is_same_file(*found.disk) && known->hash != is.hash;
@@ -397,9 +397,11 @@ std::optional<finding> scanner::find_removal(const std::string& path) {
   }
   const std::size_t listed = listed_.size();
   add_below(skipped_, path);
-  if (!of_.known.find(path) || of_.known.is_in_doubt(path)) add_below(of_.known.all(), path);  // forgotten with it
+  // A power loss may have removed it, or a conflict copy is due there.
+  const bool is_void = of_.known.is_in_doubt(path) || (of_.known.find(path) && of_.awaits_own_copy(path));
+  if (!of_.known.find(path) || is_void) add_below(of_.known.all(), path);  // forgotten with it
   expects_news_ |= listed_.size() != listed;
-  if (of_.known.is_in_doubt(path)) of_.forget(path);  // the power loss may have removed it
+  if (is_void) of_.forget(path);
   const known_item* const known = of_.known.find(path);
   if (!known) {
     of_.put_in_place(path);

@@ -71,6 +71,15 @@ struct workspace {
     return options.ignored.matches(path, kind == item_kind::folder);
   }
 
+  /// Whether the tree has a conflict copy by this node there, which is not in the folder yet. The tree takes a node's
+  /// edit as the successor of its own items, so a user's change at that name would replace the copy unseen.
+  [[nodiscard]] bool awaits_own_copy(const std::string& path) const {
+    const item* const agreed = files.all().find(path);
+    if (!agreed || agreed->author != options.id || original_of(path) == path) return false;
+    const known_item* const placed = known.find(path);
+    return !placed || (placed->version < agreed->version && placed->hash != agreed->hash);
+  }
+
   /// @return a verdict for each edit, when this node has applied them.
   awaitable<std::vector<verdict>> commit(change& made) {
     co_await recent.keep_copies(made, options.syncs);

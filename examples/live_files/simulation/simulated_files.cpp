@@ -161,9 +161,8 @@ class scenario {
       return (sim::wall_begin + run_.in().elapsed() + at.computer->clock.wall_offset).count();
     };
     at.disk.is_full = [this, &at] { return !is_calm_ && run_.in().elapsed() < at.full_until; };
-    // A user saves or removes at the worst moment, but does not guess the name of a conflict copy.
+    // A user saves or removes at the worst moment, also at the name of a conflict copy.
     at.disk.before_move = [this, &at](const std::string& path) {
-      if (path.find("(conflict") != std::string::npos && !at.disk.users().look(path)) return;
       if (is_calm_ || at.disk.is_full()) return;
       if (!parent_of(path).empty() && random_.chance(0.2)) remove_next(at, path);
       if (!random_.chance(0.05)) return;
