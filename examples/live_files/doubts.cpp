@@ -53,7 +53,9 @@ void doubts::check_own_changes() {
     if (!known || known->version == 0 || known->version >= each.index) continue;
     if (!each.before || (each.after && each.after->has_content_of(*each.before))) continue;
     try {
-      if (!of_.users.look(each.path).value_or(stamp()).is_same_file(known->disk)) continue;
+      const std::optional<stamp> disk = of_.users.look(each.path);
+      const bool may_return = !disk && !each.after;  // the node would then remove it, as for another node's deletion
+      if (!may_return && !disk.value_or(stamp()).is_same_file(known->disk)) continue;
       of_.known.erase(each.path);
       suspects_.insert(each.path);
     } catch (const std::system_error&) {
