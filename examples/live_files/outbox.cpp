@@ -66,6 +66,9 @@ void outbox::settle(const finding& found, const verdict& is) {
   const std::string& path = found.what.path;
   of_.busy.erase(path);
   if (is.is == verdict::what::needs_content) return scanner_.resend(path);
+  // This node's edit of that name is still in flight, and may replace the copy.
+  if (is.is == verdict::what::kept_elsewhere && of_.busy.contains(is.path))
+    return scanner_.retry(path, found.disk->size, "its conflict copy is being changed");
   if (found.disk) {
     const bool is_taken = is.is == verdict::what::taken;
     of_.known.set(path, {*found.disk, found.what.is->hash, is_taken ? version_at(path, found, is.version) : 0});
