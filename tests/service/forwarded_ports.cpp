@@ -1,44 +1,14 @@
 // A client reaches the members only at other addresses than those that they advertise.
 #include "banks.hpp"
 #include "each_engine.hpp"
+#include "gateway.hpp"
 
 #include <algorithm>
-#include <array>
+#include <optional>
 #include <vector>
 
 namespace lockstep::raft::test::forwarding {
 namespace {
-
-awaitable<void> copy(std::shared_ptr<sim::stream> from, std::shared_ptr<sim::stream> to) {
-  std::array<char, 4096> bytes{};
-  try {
-    for (;;) {
-      const std::size_t count = co_await from->async_read_some(asio::buffer(bytes), use_awaitable);
-      for (std::size_t sent = 0; sent != count;) {
-        sent += co_await to->async_write_some(asio::buffer(bytes.data() + sent, count - sent), use_awaitable);
-      }
-    }
-  } catch (const system_error&) {
-    to->close();
-  }
-}
-
-awaitable<void> forward(sim::env& on, std::uint16_t port, address target) {
-  error_code ec;
-  sim::acceptor door = on.listen(address("0.0.0.0", port), ec);
-  for (;;) {
-    sim::stream accepted = co_await door.accept();
-    const auto near = std::make_shared<sim::stream>(std::move(accepted));
-    try {
-      sim::stream connected = co_await on.connect(target, 1s);
-      const auto far = std::make_shared<sim::stream>(std::move(connected));
-      asio::co_spawn(on.get_executor(), copy(near, far), asio::detached);
-      asio::co_spawn(on.get_executor(), copy(far, near), asio::detached);
-    } catch (const system_error&) {
-      near->close();
-    }
-  }
-}
 
 // The advertised addresses are silent, so each attempt at one would cost a second.
 class forwarded_ports : public engine_fixture {
@@ -46,10 +16,9 @@ class forwarded_ports : public engine_fixture {
   static constexpr duration no_detour = 500ms;
 
   node_id start_bank() {
-    for (const node_id id : {1U, 2U, 3U}) {
-      const address target(group.cluster().members.at(id));
-      run.add(door_of(id).host, [target](sim::env& on) { return forward(on, 80, target); });
-    }
+    std::vector<address> targets;
+    for (const auto& [id, where] : group.cluster().members) targets.emplace_back(where);
+    forwarder.emplace(run, targets);
     start<v1::service>();
     auto client = client_of<v1::service>();
     (void)get(client.apply(one));
@@ -58,12 +27,12 @@ class forwarded_ports : public engine_fixture {
     for (const node_id id : {1U, 2U, 3U}) run.in().net().block(*visitors_machine, group.member(id));
     return leader;
   }
-  static address door_of(node_id id) { return {"door" + std::to_string(id), 80}; }
   auto bank_through(const std::vector<node_id>& doors, client_options options = client_options()) {
-    for (const node_id id : doors) options.members.push_back(door_of(id));
+    for (const node_id id : doors) options.members.push_back(forwarder->doors.at(id - 1));
     return client_of<v1::service>(std::move(options));
   }
 
+  std::optional<lockstep::test::gateway> forwarder;
   const v1::deposit one{"ann", 1};
 };
 INSTANTIATE_TEST_SUITE_P(, forwarded_ports, all_engines(), engine_name);
