@@ -2,6 +2,7 @@
 // and bursts of faults. The clients outlive all of it, and lifetime/checker.hpp judges what they saw.
 #include "scenarios.hpp"
 
+#include "lifetime/crowd.hpp"
 #include "lifetime/disasters.hpp"
 #include "lifetime/members.hpp"
 #include "lifetime/mishaps.hpp"
@@ -81,6 +82,7 @@ settings draw_settings(sim::simulation& of) {
   node.checks.stops_without_majority = false;  // as outside the simulator
   drawn.is_on_disk = random.chance(0.3);
   of.tell(drawn.is_on_disk ? "the state is on disk" : "the state is in memory");
+  if (of.random("crowd").chance(0.15)) drawn.server.max_clients = crowd::max_clients;
   if (random.chance(0.15)) return drawn;
   node.log = drawn_log_options(of.random("log options"));
   node.log.max_unsynced_bytes = log_options().max_unsynced_bytes;
@@ -199,6 +201,13 @@ void end_with_turnover(site& in) {
   all->perform();
 }
 
+void end_with_crowd(site& in) {
+  if (in.with.server.max_clients == 0) return;
+  in.run.tell("crowd");
+  in.run.cover("crowd");
+  crowd::perform(in);
+}
+
 void require_service(site& in) {
   in.run.tell("the end");
   in.users.may_write = true;
@@ -218,6 +227,7 @@ void run(sim::simulation& of) {
   found(*in);
   begin_with_rare_sequence(*in);
   live(*in);
+  end_with_crowd(*in);
   end_with_turnover(*in);
   require_service(*in);
 }

@@ -1,6 +1,7 @@
 // One typed service under each engine, through sim::service_life and further steps. Its clients outlive all of them.
 #include "scenarios.hpp"
 
+#include "../support/gateway.hpp"
 #include "../support/tally.hpp"
 #include "lockstep/sim/lifetime.hpp"
 
@@ -15,10 +16,10 @@ using any_client = tally::service<sequencer::service>::client<sim::env>;
 class users {
  public:
   users(sim::simulation& run, const sim::service_group& group) : run_(run), group_(group) {
-    for (const char* name : {"writer1", "writer2"}) {
-      machines.push_back(&run.add(name, [this](sim::env& env) { return write(env); }));
-    }
+    machines.push_back(&run.add("writer1", [this](sim::env& env) { return write(env, replicated::client_options()); }));
+    machines.push_back(&run.add("writer2", [this](sim::env& env) { return write(env, remote_); }));
     machines.push_back(&run.add("watcher", [this](sim::env& env) { return watch(env); }));
+    if (run.random("gateway").chance(0.25)) forward_ports();
   }
 
   /// The writers pause, so the leader itself must run the timers.
@@ -39,6 +40,17 @@ class users {
   tally::added newest;
 
  private:
+  // The founders' own addresses become silent for all but the first writer.
+  void forward_ports() {
+    run_.cover("forwarded ports");
+    std::vector<address> targets;
+    for (const auto& [id, where] : group_.cluster().members) {
+      targets.emplace_back(where);
+      for (const sim::node* each : std::span(machines).subspan(1)) run_.in().net().block(*each, group_.member(id));
+    }
+    remote_.members = test::gateway(run_, targets).doors;
+  }
+
   // Raft's restore goes back to its backup, and uses indexes again.
   [[nodiscard]] bool has_one_history() const { return !may_lose && !is_restoring(); }
   [[nodiscard]] bool is_restoring() const {
@@ -79,8 +91,8 @@ class users {
       if (is_writing_ && env.random() % 4 == 0) co_await client.apply(soon);
     }
   }
-  awaitable<void> write(sim::env& env) {
-    any_client client(env, group_.cluster());
+  awaitable<void> write(sim::env& env, replicated::client_options options) {
+    any_client client(env, group_.cluster(), options);
     const tally::grow bulk;
     if (grows_state) co_await client.apply(bulk);
     task_group calls(env.get_executor());
@@ -91,7 +103,7 @@ class users {
 
   awaitable<void> watch(sim::env& env) {
     has_outage_ = false;
-    replicated::client_options told;
+    replicated::client_options told = remote_;
     told.on_watch_outage = [this](const replicated::watch_outage& it) {
       do_outages_alternate_ = do_outages_alternate_ && it.is_over == has_outage_;
       has_outage_ = !it.is_over;
@@ -113,6 +125,7 @@ class users {
 
   sim::simulation& run_;
   const sim::service_group group_;
+  replicated::client_options remote_;
   bool is_writing_ = true;
   std::map<std::uint64_t, std::uint64_t> by_index_, by_total_;  // chains
   std::uint64_t highest_total_ = 0, writes_ = 0;

@@ -1,6 +1,8 @@
 // The clients of `lifetime`. They are never restarted, and know every address that a member may ever have.
+// In some seeds, some of them reach the members only through forwarded ports.
 #pragma once
 
+#include "../../support/gateway.hpp"
 #include "machine.hpp"
 
 #include <deque>
@@ -23,6 +25,10 @@ class clients {
  public:
   clients(sim::simulation& run, checker& by)
       : checker_(by), has_short_sessions_(run.random("sessions").chance(0.3)), bulk_(&run.in().add_node("bulk")) {
+    if (run.random("gateway").chance(0.25)) {
+      run.cover("forwarded ports");
+      gateway_.emplace(run, all_addresses());
+    }
     add(run, "ann", &clients::hold_locks);
     add(run, "bob", &clients::hold_locks);
     add(run, "writer", &clients::write_in_batches);
@@ -52,8 +58,16 @@ class clients {
   [[nodiscard]] std::vector<sim::node*> hosts() const {
     std::vector<sim::node*> found{bulk_};
     if (holder_) found.push_back(holder_);
+    if (gateway_) found.push_back(&gateway_->host);
     for (const user& each : users_) found.push_back(each.host);
     return found;
+  }
+
+  /// Call it for each machine. Its own addresses are silent for the clients behind the gateway.
+  void hide(const sim::node& member) {
+    for (const user& each : users_) {
+      if (each.is_remote) member.in().net().block(*each.host, member);
+    }
   }
 
   /// Names a client that has not seen an entry after this place. Empty: all have.
@@ -77,6 +91,7 @@ class clients {
 
     sim::random_stream random;
     sim::node* host = nullptr;
+    bool is_remote = false;
     duration served_at{};
     std::uint64_t place = 0;
     std::string error;  // of its last failed call
@@ -84,15 +99,22 @@ class clients {
 
   void add(sim::simulation& run, const std::string& name, awaitable<void> (clients::*work)(sim::env&, user&)) {
     user& self = users_.emplace_back(run.random(name));
+    self.is_remote = gateway_ && self.random.chance(0.6);
+    if (self.is_remote) run.tell(name + " has only forwarded ports");
     self.host = &run.add(name, [this, work, &self](sim::env& on) { return (this->*work)(on, self); });
+  }
+
+  static std::vector<address> all_addresses() {
+    std::vector<address> all;
+    for (node_id id = 1; id <= machine_count; ++id) {
+      for (const bool has_moved : {false, true}) all.emplace_back(address_of(id, has_moved));
+    }
+    return all;
   }
 
   raft::client_options draw_options(user& self) const {
     raft::client_options options;
-    for (node_id id = 1; id <= machine_count; ++id) {
-      for (const bool has_moved : {false, true}) options.members.emplace_back(address_of(id, has_moved));
-    }
-    options.members = shuffled(self.random, options.members);
+    options.members = shuffled(self.random, self.is_remote ? gateway_->doors : all_addresses());
     if (has_short_sessions_ && self.random.chance(0.3)) options.session.expiry_ns = short_expiry.count();
     return options;
   }
@@ -231,6 +253,7 @@ class clients {
   const bool has_short_sessions_;  // their renewals keep the log from being idle
   sim::node* const bulk_;
   sim::node* holder_ = nullptr;
+  std::optional<test::gateway> gateway_;
   raft::session_id held_ = 0;
   const raft::cluster group_{cluster_name, {}};
   std::deque<user> users_;

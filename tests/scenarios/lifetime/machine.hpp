@@ -32,6 +32,7 @@ std::vector<T> shuffled(sim::random_stream& random, std::vector<T> all) {
 struct settings {
   raft::node_options node;
   raft::member_options member;
+  server_options server;
   bool is_on_disk = false;
 };
 
@@ -214,7 +215,7 @@ class machine {
     past.has_old_watermark = false;
     on_opened();
     process_ = running;
-    running->tasks.spawn(member->run());
+    running->tasks.spawn(member->run(settings_.server));
     co_await running->tasks.join();
   }
 

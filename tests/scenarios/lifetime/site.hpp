@@ -35,6 +35,7 @@ class site {
     for (node_id id = 1; id <= machine_count; ++id) {
       all_.emplace_back(run, with, id, "n" + std::to_string(id)).on_opened = [this] { note_outage(); };
       all_.back().on_session_end = [this](raft::session_id gone) { users.note_end_of(gone); };
+      users.hide(all_.back().host);
     }
     run.on_end = [this](sim::node& ended) { judge_stop(ended); };
     run.on_fault = [this](const sim::fault_event& fault, sim::node& target) {
