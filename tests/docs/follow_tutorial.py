@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Follows docs/tutorial.md from its first command to its last, then the template's README and docs/raft-operations.md.
+"""Follows docs/tutorial.md from its first command to its last, and the pages that continue with its project.
 
 usage: follow_tutorial.py           does so in a copy of this checkout, with an empty compiler cache: it takes minutes
        follow_tutorial.py --edits   only makes the page's edits, and compares the result with examples/tutorial
@@ -75,13 +75,12 @@ def copy_checkout(copy: Path) -> None:
         subprocess.run(["sh", "-c", commit], cwd=copy, env=environment(copy.parent), check=True)
 
 
-def follow_tutorial(reader: Reader, project: Path) -> None:
-    for language, block in blocks(TUTORIAL):
+def follow_with_edits(reader: Reader, project: Path, page: Path, section: str = "") -> None:
+    for language, block in blocks(page, section):
         if language == "cpp":
             edit(project, block)
         for command, shown in commands(language, block):
             reader.check(command, shown, "|".join(VARYING), may_repeat=bool(REPEATABLE.match(command)))
-    compare_with_finished(project)
 
 
 def renew_project(reader: Reader, project: Path) -> None:
@@ -95,7 +94,9 @@ def follow_pages(home: Path) -> None:
     checkout, project = home / "lockstep", home / "shop"
     copy_checkout(checkout)
     with Reader(checkout, environment(home)) as reader:
-        follow_tutorial(reader, project)
+        follow_with_edits(reader, project, TUTORIAL)
+        compare_with_finished(project)
+        follow_with_edits(reader, project, SOURCE / "docs/engines.md", "Trying another engine")
     with Reader(checkout, environment(home)) as reader:
         renew_project(reader, project)
         reader.follow(project / "README.md")

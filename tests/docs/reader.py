@@ -39,9 +39,10 @@ def environment(home: Path, *programs: Path) -> dict[str, str]:
     return {"HOME": str(home), "PATH": ":".join([*map(str, programs), STANDARD_PATH]), "LANG": "C.UTF-8"}
 
 
-def blocks(page: Path) -> list[tuple[str, str]]:
-    """Returns the language and the text of each code block."""
-    return re.findall(r"^```(\w*)\n(.*?)^```$", page.read_text(), re.M | re.S)
+def blocks(page: Path, section: str = "") -> list[tuple[str, str]]:
+    """Returns the language and the text of each code block of the page, or of the section with that title."""
+    text = page.read_text().split(f"\n## {section}\n")[1].split("\n## ")[0] if section else page.read_text()
+    return re.findall(r"^```(\w*)\n(.*?)^```$", text, re.M | re.S)
 
 
 def is_complete(command: str) -> bool:
