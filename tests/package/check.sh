@@ -208,13 +208,21 @@ check_template_fetched() {
 
 check_python() {
   new_repository python_repository clients
-  local from venv=$work/venv
-  for from in "$repository/clients/python" "git+file://$repository#subdirectory=clients/python"; do
-    python3 -m venv --clear "$venv"
-    "$venv/bin/pip" --disable-pip-version-check download --quiet --retries 1 --dest "$venv" xxhash || skip "no PyPI"
-    "$venv/bin/pip" --disable-pip-version-check install --quiet "$from"
-    "$venv/bin/pip" show lockstep-client | grep -x 'Requires: xxhash' || fail "xxhash is not the one dependency"
-    "$venv/bin/python" -I -c 'import importlib.resources as it, lockstep
+  local page=$source/clients/python/README.md home=$work/python_reader enter install by_url command
+  enter=$(grep '^python3 -m venv' "$page")
+  install=$(grep '^pip install' "$page")
+  by_url=$(sed -n "s|^pip install.*# or: \(.*\)/path/to/lockstep|\1$repository|p" "$page" | grep .)
+  for command in "$enter" "${install%%  *}"; do
+    grep -qF -- "$command" "$source/docs/building.md" || fail "docs/building.md does not have: $command"
+  done
+  mkdir -p "$home"
+  cd "$repository"
+  as_reader "$home" "$enter; pip download --quiet --retries 1 --dest venv xxhash" || skip "no PyPI"
+  for command in "$install" "$by_url"; do
+    rm -r venv
+    as_reader "$home" "$enter; $command"
+    venv/bin/pip show lockstep-client | grep -x 'Requires: xxhash' || fail "xxhash is not the one dependency"
+    venv/bin/python -I -c 'import importlib.resources as it, lockstep
 assert it.files("lockstep").joinpath("py.typed").is_file() and lockstep.Client("locks", "unix:1.socket").session == 0'
   done
 }
