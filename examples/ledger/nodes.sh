@@ -11,7 +11,6 @@ fail() {
   exit 1
 }
 begin() { # ID
-  rm -f "$1.socket"
   timeout 300 "$ledger" "$1" 2>"$1.errors" &
   echo $! >"$1.pid"
 }
