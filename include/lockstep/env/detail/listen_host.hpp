@@ -27,11 +27,12 @@ inline std::vector<asio::ip::address> addresses_to_listen_on(const std::string& 
   asio::io_context unused;  // the resolver needs one, although this call is synchronous
   std::vector<asio::ip::address> found;
   for (const auto& each : asio::ip::tcp::resolver(unused).resolve(host, "0", ec)) {
-    found.push_back(each.endpoint().address());
+    const asio::ip::address ip = each.endpoint().address();
+    const auto first_v6 = std::find_if(found.begin(), found.end(), [](const auto& it) { return it.is_v6(); });
+    found.insert(ip.is_v4() ? first_v6 : found.end(), ip);
   }
   if (!std::all_of(found.begin(), found.end(), is_for_this_machine_only))
     std::erase_if(found, is_for_this_machine_only);
-  std::stable_partition(found.begin(), found.end(), [](const asio::ip::address& each) { return each.is_v4(); });
   return found;
 }
 
