@@ -405,6 +405,18 @@ TEST_P(released_recovery, node_without_its_log_is_refilled) {
   expect_old_and_new_keys_at("3");
 }
 
+class released_move : public released_recovery {};
+
+TEST_P(released_move, nodes_meet_at_their_uncommitted_addresses) {
+  unpack("moved");
+  std::vector<std::unique_ptr<process>> nodes;
+  for (const std::string id : {"1", "2", "3"}) {  // without --peer, so that only the file has the addresses
+    nodes.push_back(start({program("raft_node"), "--id", id, "--listen", address_of("1" + id), "--data-dir",
+                           "raft" + id, "--join", "--no-shell"}));
+  }
+  expect_old_and_new_keys_at("13");
+}
+
 class released_ledger : public released_data {
  protected:
   void SetUp() override {
@@ -491,6 +503,7 @@ INSTANTIATE_TEST_SUITE_P(of, released_chat, testing::ValuesIn(releases()), commi
 INSTANTIATE_TEST_SUITE_P(of, released_later, testing::ValuesIn(later_releases()), commit);
 INSTANTIATE_TEST_SUITE_P(of, released_prkdb, testing::ValuesIn(later_releases()), commit);
 INSTANTIATE_TEST_SUITE_P(of, released_recovery, testing::ValuesIn(releases_with_backups()), commit);
+INSTANTIATE_TEST_SUITE_P(of, released_move, testing::ValuesIn(releases_with_engines()), commit);
 INSTANTIATE_TEST_SUITE_P(of, released_ledger, testing::ValuesIn(releases_with_backups()), commit);
 INSTANTIATE_TEST_SUITE_P(of, released_state, testing::ValuesIn(releases_with_backups()), commit);
 INSTANTIATE_TEST_SUITE_P(of, released_engines, testing::ValuesIn(releases_with_engines()), commit);

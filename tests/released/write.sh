@@ -212,6 +212,17 @@ done
 # The third release had none of the files below.
 [ -f "$sources/include/lockstep/shipping/service.hpp" ] || exit 0
 
+# The Raft group: each node was started alone with new addresses for all, so that the group has not committed them.
+rm -r raft?
+tar -xf "$to/raft.tar.xz"
+for i in 1 2 3; do
+  start "moved$i.out" "$bin/raft_node" --id $i --listen "127.77.0.1$i:7101" --peer "${peers//127.77.0./127.77.0.1}" \
+    --data-dir "raft$i" --no-shell --log-segment-bytes 64k
+  stop
+  [ -f "raft$i/moved" ]
+done
+pack moved raft1 raft2 raft3
+
 # A log with an atomic group.
 cat >grouped.cpp <<'END'
 #include <lockstep/log.hpp>
