@@ -33,6 +33,8 @@ class Forwarding(Case):
             self.assertEqual(outside.output(f"{ctl} get key"), f"{turn}\n")
             self.assertIn(system.address(3), outside.output(f"{ctl} members"))
             self.assertIn(f"node {heir} leads", outside.output(f"{ctl} transfer {heir}"))
+            status = f"lockstep-ctl --cluster {system.cluster} --endpoints {given} status"
+            until(lambda: outside.attempt(status).returncode == 0)
 
     def test_live_files(self) -> None:
         system = Live(self)
