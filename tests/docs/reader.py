@@ -32,7 +32,7 @@ STANDARD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 HOST = f"127.{64 + (os.getpid() >> 16)}.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
 COMMAND_LIMIT_S = 1800  # a first build on a busy machine
 REPEAT_LIMIT_S = 90
-JOB_NOTICE = re.compile(r"(?m)^bash: line \d+: +\d+ (Killed|Terminated) .*\n")  # may come with any later command
+JOB_NOTICE = re.compile(r"(?m)^\w+: line \d+: +\d+ (Killed|Terminated) .*\n")  # may come with any later command
 
 
 def environment(home: Path, *programs: Path) -> dict[str, str]:
