@@ -212,6 +212,21 @@ TEST_F(rpc_client_test, waits_while_a_server_is_busy) {
   EXPECT_TRUE(asked.result().ok());
 }
 
+TEST_F(rpc_client_test, a_silent_address_after_a_redirection_does_not_restart_the_search_for_a_member) {
+  named_server first(*this, "first");
+  error_code ec;
+  const real::acceptor silent = env.listen(at("silent"), ec);
+  client_type client(env, options({"first", "former", "present", "silent"}));
+  EXPECT_TRUE(call(client, name_method, 5s).ok());
+  auto& servers = servers_of(client);
+  servers.meet(at("former"), 7);
+  EXPECT_EQ(servers.next_way_to(7, at("first")), at("former"));
+  servers.fail(at("former"), "refused");
+  client.prefer(at("silent"));
+  EXPECT_TRUE(call(client, name_method, 5s).ok());
+  EXPECT_EQ(servers.next_way_to(7, at("first")), at("present"));
+}
+
 TEST_F(rpc_client_test, connects_to_the_preferred_server) {
   named_server first(*this, "first");
   named_server second(*this, "second");

@@ -262,6 +262,7 @@ link_options basic_rpc_client<Env>::state::make_link_options() {
 template <class Env>
 void basic_rpc_client<Env>::state::on_link_change(const link_report& now) {
   adapt_timeouts(now);
+  if (now.state == link_state::connecting) up_since = time_point::max();  // a redirected link skips `waiting`
   if (now.state == link_state::up) {
     servers.meet(now.where, now.peer.node);
     up_since = env.now();
