@@ -262,15 +262,11 @@ link_options basic_rpc_client<Env>::state::make_link_options() {
 template <class Env>
 void basic_rpc_client<Env>::state::on_link_change(const link_report& now) {
   adapt_timeouts(now);
-  if (now.state == link_state::connecting) up_since = time_point::max();  // a redirected link skips `waiting`
-  if (now.state == link_state::up) {
-    servers.meet(now.where, now.peer.node);
-    up_since = env.now();
-  }
+  const time_point since = std::exchange(up_since, now.state == link_state::up ? now.since : time_point::max());
+  if (now.state == link_state::up) servers.meet(now.where, now.peer.node);
   if (now.state == link_state::waiting) {
     ++failures;
     // Only a stable connection restarts the round, so servers that disconnect at once still cause a backoff.
-    const time_point since = std::exchange(up_since, time_point::max());
     if (since < env.now() && env.now() - since >= outgoing.stable_after()) {
       tried = 0;
       servers.begin_round();
