@@ -10,6 +10,7 @@
 
 #include "lockstep/base/detail/process_wide.hpp"
 #include "lockstep/base/invariants.hpp"
+#include "lockstep/mutant/detail/access.hpp"
 #include "lockstep/mutant/detail/batches.hpp"
 #include "lockstep/mutant/detail/client.hpp"
 #include "lockstep/mutant/detail/engines.hpp"
@@ -52,7 +53,8 @@ namespace lockstep {
   LOCKSTEP_DETAIL_TAKEOVER_MUTANTS(X)    \
   LOCKSTEP_DETAIL_LOAD_MUTANTS(X)        \
   LOCKSTEP_DETAIL_ENGINE_MUTANTS(X)      \
-  LOCKSTEP_DETAIL_GROUP_MUTANTS(X)
+  LOCKSTEP_DETAIL_GROUP_MUTANTS(X)       \
+  LOCKSTEP_DETAIL_ACCESS_MUTANTS(X)
 
 #define LOCKSTEP_DETAIL_MUTANT_ID(id, name, block, bug) id,
 /// One value for each entry of the lists in mutant/detail/.

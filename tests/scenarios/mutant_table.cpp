@@ -33,7 +33,7 @@ std::vector<std::string> likely_scenarios(std::string_view block) {
   if (block == "cityhall") order = {"cityhall", "lifetime_shipping"};
   if (block == "raft") order = {"raft_core", "raft_snapshots", "raft"};
   if (block == "upkeep") order = {"raft_upkeep"};
-  if (block == "history" || block == "load") order = {"lifetime"};
+  if (block == "history" || block == "load" || block == "access") order = {"lifetime"};
   if (block == "engine") order = {"engine_shipping", "engine_sequencer"};
   if (block == "chain") order = {"lifetime_chain"};
   if (block == "host") order = {"sharded_kv"};
