@@ -14,12 +14,17 @@ inline void draw_links(site& in, duration longest_round_trip) {
               in_words(2 * links.latency));
 }
 
+/// With sync_on::caller, docs/load.md limits the syncs of one batch. On the smallest segments each record takes three.
+inline duration draw_sync_time(site& in, duration most) {
+  return up_to(in.random, in.with.node.log.sync_where == sync_on::caller ? 1ms : most);
+}
+
 /// Some groups spend their whole life on slow links and disks.
 inline void draw_lasting_strain(site& in) {
   if (!in.run.random("strain").chance(0.3)) return;
   in.run.cover("lasting slow links");
   draw_links(in, 120ms);
-  in.lasting_sync = up_to(in.random, 10ms);
+  in.lasting_sync = draw_sync_time(in, 10ms);
   in.set_sync_time(in.lasting_sync);
 }
 
@@ -130,7 +135,7 @@ inline void measure_burst(site& in) {
   const raft::term_t term = highest_term(in);
   const std::uint64_t lost_sessions = in.users.lost_sessions;
   draw_links(in, 300ms);
-  const duration sync = up_to(in.random, 20ms);
+  const duration sync = draw_sync_time(in, 20ms);
   in.set_sync_time(sync);
   const burst drawn = draw_burst(in);
   in.users.ordered = drawn;
