@@ -164,6 +164,19 @@ class service_program_base::implementation {
     if (!text.empty()) program_.member_options.on_event({member_event::about::own_trouble, true, text});
   }
 
+  /// Clients retry, so one line stands for all refusals of some seconds.
+  void warn_of_limits(real::env& env) const {
+    std::function<void(const server_event&)>& hook = program_.server_options.on_event;
+    hook = [this, &env, own = hook, quiet_until = time_point()](const server_event& what) mutable {
+      const bool is_full = what.kind == server_event_kind::refused && what.error == errc::overloaded;
+      if ((is_full || what.kind == server_event_kind::accept_failed) && env.now() >= quiet_until) {
+        quiet_until = env.now() + std::chrono::seconds(10);
+        warn(detail::without_controls(what.text));
+      }
+      if (own) own(what);
+    };
+  }
+
   awaitable<void> run_member(real::env& env) {
     apply_settings();
     replicated::member_options& with = program_.member_options;
@@ -175,6 +188,7 @@ class service_program_base::implementation {
            "is undone");
     }
     warn(make_room_for(program_.server_options.max_clients));
+    warn_of_limits(env);
     const auto own = at_.group.members.find(at_.id);
     const std::string& listen = with.listen.empty() && own != at_.group.members.end() ? own->second : with.listen;
     for (const std::string& each : {listen, http_}) {

@@ -83,6 +83,8 @@ class Settings(GroupCase):
 
             clients = [connect() for _ in range(count)]
             self.assertRaisesRegex(ConnectionError, f"has {count} clients and takes no more", connect)
+            until(lambda: f"has {count} clients and takes no more" in self.events())
+            self.assertRaises(ConnectionError, connect)
             calls = [each.request(ANY_SHAPE, b"", deadline) for each in clients]
             for each, call in zip(clients, calls):
                 self.assertIn(b"apply 0 add", bytes(each.reply(call, deadline)))
