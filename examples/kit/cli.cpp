@@ -11,6 +11,7 @@
 #include <unistd.h>
 #include <lockstep/cli/help.hpp>
 #include <lockstep/env/descriptors.hpp>
+#include <lockstep/env/detail/listen_error.hpp>
 #include <lockstep/version.hpp>
 
 #include "kit/arguments.hpp"
@@ -49,6 +50,9 @@ exit_code run_and_explain(std::string_view program_name, const std::function<exi
   } catch (const CLI::Error& error) {
     print_error(program_name, error.what());
     return from_cli11(error.get_exit_code());
+  } catch (const lockstep::detail::listen_error& error) {
+    print_error(program_name, describe(error));
+    return from_listen_error(error.code());
   } catch (const std::system_error& error) {
     print_error(program_name, describe(error));
     return from_error(error.code());

@@ -32,6 +32,11 @@ bool means_outcome_unknown(const std::error_code& error) noexcept {
 
 }  // namespace
 
+// The machine may get the address or the name later, as from a VPN. A service manager must then start it again.
+exit_code from_listen_error(const std::error_code& error) {
+  return lockstep::detail::advice_on_host(error).empty() ? from_error(error) : exit_code::address_in_use;
+}
+
 std::string exit_code_help(std::initializer_list<exit_code_info> own) {
   std::string text = "Exit codes:\n";
   for (const auto& [code, general] : exit_code_table) {
@@ -73,10 +78,8 @@ std::string describe(const std::error_code& code, std::string_view text) {
 }
 
 exit_error cannot_listen(std::string_view address, const std::error_code& error) {
-  // The machine may get the address or the name later, as from a VPN. A service manager must then start it again.
   const std::string advice = lockstep::detail::advice_on_host(error);
-  const exit_code code = advice.empty() ? from_error(error) : exit_code::address_in_use;
-  return {code, fmt::format("cannot listen on {}: {}{}", address, describe(error), advice)};
+  return {from_listen_error(error), fmt::format("cannot listen on {}: {}{}", address, describe(error), advice)};
 }
 
 exit_error cannot_connect(std::string_view address, const std::error_code& error) {

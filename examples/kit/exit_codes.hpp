@@ -66,6 +66,8 @@ constexpr exit_code from_cli11(int cli11_code) noexcept { return cli11_code == 0
 /// Maps an otherwise unhandled error of the system, Asio or the library to an exit code. A plain timeout becomes
 /// outcome_unknown, which promises less than unreachable.
 exit_code from_error(const std::error_code& error) noexcept;
+/// The same for a failure to listen. A host that is not this machine counts as an address in use.
+exit_code from_listen_error(const std::error_code& error);
 
 /// `error`'s message as it reads after a colon: "address already in use".
 std::string describe(const std::error_code& error);
@@ -75,7 +77,7 @@ std::string describe(const std::error_code& error);
 std::string describe(const std::error_code& code, std::string_view text);
 inline std::string describe(const std::system_error& error) { return describe(error.code(), error.what()); }
 
-/// "cannot listen on 127.0.0.1:7878: address already in use", with from_error()'s code. Throw it.
+/// "cannot listen on 127.0.0.1:7878: address already in use", with from_listen_error()'s code. Throw it.
 exit_error cannot_listen(std::string_view address, const std::error_code& error);
 
 /// "cannot connect to 127.0.0.1:7878: connection refused". Always unreachable, whatever the reason.

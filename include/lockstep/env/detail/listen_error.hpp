@@ -23,8 +23,13 @@ inline std::string advice_on_host(const error_code& error) {
          ": listen on one of this machine's addresses, or on 0.0.0.0 for all of them";
 }
 
+class LOCKSTEP_VISIBLE listen_error : public worded_error {
+ public:
+  using worded_error::worded_error;
+};
+
 [[noreturn]] inline void throw_listen_error(const address& where, const error_code& error) {
-  throw worded_error(error, "cannot listen on " + where.to_string() + ": " + error.message() + advice_on_host(error));
+  throw listen_error(error, "cannot listen on " + where.to_string() + ": " + error.message() + advice_on_host(error));
 }
 
 }  // namespace lockstep::detail
