@@ -41,8 +41,9 @@ void print_json(const json& of) { examples::write_out(examples::json_text(of, 2)
 
 namespace {
 
-std::string other_group(raft::group_id found, raft::group_id wanted) {
-  return fmt::format("belongs to group {}, not {}", raft::name_of(found), raft::name_of(wanted));
+std::string other_group(const sighting& found, raft::group_id wanted) {
+  if (wanted == 0) return lockstep::detail::foreign_group_text(found.at, false);
+  return fmt::format("belongs to group {}, not {}", raft::name_of(found.view.group), raft::name_of(wanted));
 }
 
 std::string version_text(const std::optional<raft::member_versions>& versions) {
@@ -88,9 +89,8 @@ awaitable<std::string> commands::foreign_endpoints(const std::vector<address>& s
   for (const address& at : given_.endpoints) {
     if (std::find(shown.begin(), shown.end(), at) != shown.end()) continue;
     const sighting there = co_await route_.look_at(at);
-    const raft::member_view& seen = there.view;
-    if (!route_.is_other(seen.group)) continue;
-    text += fmt::format("{}{} {}", text.empty() ? "" : "; ", at.to_string(), other_group(seen.group, route_.group()));
+    if (!route_.is_other(there)) continue;
+    text += fmt::format("{}{} {}", text.empty() ? "" : "; ", at.to_string(), other_group(there, route_.group()));
   }
   co_return text;
 }
@@ -115,7 +115,7 @@ awaitable<void> commands::status() {
     shown.push_back(found.at);
     raft::member_view& seen = found.view;
     if (seen.id != 0 && seen.id != each.first) seen.not_ready = fmt::format("node {} is at this address", seen.id);
-    if (route_.is_other(seen.group)) seen.not_ready = other_group(seen.group, route_.group());
+    if (route_.is_other(found)) seen.not_ready = other_group(found, route_.group());
     std::optional<raft::member_versions> versions;
     if (seen.id != 0) versions = co_await versions_at(found.at);
     const char* const role = seen.id != each.first ? "unknown"

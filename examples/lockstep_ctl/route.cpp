@@ -70,6 +70,17 @@ address route::address_of(node_id member) const {
   return listed == seen_.members.end() ? address() : address::parse(listed->second).value_or(address());
 }
 
+// An endpoint that no member advertises may be a forwarded port of the missing member.
+std::string route::failures_of_other_endpoints() const {
+  std::string text;
+  for (const address& each : given_.endpoints) {
+    const auto is_there = [&](const auto& member) { return address_of(member.first) == each; };
+    const auto failure = failures_.find(each.to_string());
+    if (failure != failures_.end() && std::ranges::none_of(seen_.members, is_there)) text += "; " + failure->second;
+  }
+  return text;
+}
+
 awaitable<sighting> route::look_at(address at, duration connect_timeout) {
   sighting found;
   found.at = at;
@@ -83,7 +94,7 @@ awaitable<sighting> route::look_at(address at, duration connect_timeout) {
   if (has_answered(got)) {
     servers_.meet(at, found.view.id != 0 ? found.view.id : connections_.at(at.to_string()).report().peer.node);
   }
-  if (is_other(found.view.group)) servers_.disown(at);
+  if (is_other(found)) servers_.disown(at);
   co_return found;
 }
 
@@ -102,9 +113,10 @@ awaitable<sighting> route::find_node(node_id node, address advertised, duration 
     if (!doubtful) doubtful = found;
   }
   if (doubtful) co_return *doubtful;
+  if (instead.view.id == 0 && !instead.view.not_ready.empty()) instead.view.not_ready += failures_of_other_endpoints();
   instead.trouble = instead.view.not_ready;
   if (instead.view.id != 0) instead.trouble = advertised.to_string() + " is node " + std::to_string(instead.view.id);
-  if (is_other(instead.view.group)) instead.trouble = advertised.to_string() + " belongs to another group of this name";
+  if (is_other(instead)) instead.trouble = lockstep::detail::foreign_group_text(advertised, group_ != 0);
   if (instead.trouble.empty()) instead.trouble = advertised.to_string() + " is another node";
   co_return instead;
 }
@@ -116,7 +128,7 @@ awaitable<sighting> route::find_member(node_id member, duration connect_timeout)
 awaitable<bool> route::shares_addresses() {
   if (!seen_.members.contains(seen_by_)) co_return true;
   const sighting found = co_await look_at(address_of(seen_by_));
-  co_return found.view.id == seen_by_ && !is_other(found.view.group);
+  co_return found.view.id == seen_by_ && !is_other(found);
 }
 
 awaitable<reply> route::call_member(node_id member, std::uint32_t method, bytes_view arguments, duration limit) {
@@ -160,7 +172,7 @@ awaitable<std::string> route::look_for_group(std::vector<address> at, duration l
       // The group is settled once it has shown a leader: an earlier group's node may still run at an endpoint.
       const bool may_decide =
           !has_seen_leader_ && std::count(given_.endpoints.begin(), given_.endpoints.end(), each) != 0;
-      if (is_other(there.view.group) && !may_decide) continue;
+      if (is_other(there) && !may_decide) continue;
       if (there.view.group != 0) group_ = there.view.group;
       seen_ = std::move(*seen);
       seen_at_ = each.to_string();
@@ -224,7 +236,7 @@ awaitable<raft::snapshot_info> route::back_up(std::string directory, time_point 
   for (const address& each : known) {
     if (servers_.is_needless(each)) continue;
     const sighting there = co_await look_at(each);
-    if (is_other(there.view.group)) continue;
+    if (is_other(there)) continue;
     sources.insert(each.to_string() == seen_at_ ? sources.begin() : sources.end(), each);
   }
   rpc_client members(env(), connection_to(std::move(sources)));

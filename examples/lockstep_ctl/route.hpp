@@ -57,7 +57,10 @@ class route final : public raft::basic_leader_route<real::env> {
   awaitable<reply> inquire(address at, std::uint32_t method, duration connect_timeout = member_limit);
   /// The id of the group that find_group() has found; 0 if its members name none.
   [[nodiscard]] raft::group_id group() const noexcept { return group_; }
-  [[nodiscard]] bool is_other(raft::group_id found) const { return found != 0 && group_ != 0 && found != group_; }
+  /// Whether it is of another group. While no endpoint has named the group, also whether it may be.
+  [[nodiscard]] bool is_other(const sighting& found) const {
+    return found.view.group != 0 && (group_ != 0 ? found.view.group != group_ : !servers_.may_name_group(found.at));
+  }
   /// Does not try an address again that has failed, until forget_failures() or the next search for the group.
   awaitable<sighting> look_at(address at, duration connect_timeout = member_limit);
   void forget_failures() { failures_.clear(); }
@@ -82,6 +85,7 @@ class route final : public raft::basic_leader_route<real::env> {
   awaitable<std::string> look_for_group(std::vector<address> at, duration limit);
   awaitable<reply> ask_for_group(address at, duration limit);
   [[nodiscard]] address address_of(node_id member) const;
+  [[nodiscard]] std::string failures_of_other_endpoints() const;
   [[nodiscard]] rpc_client_options connection_to(std::vector<address> nodes) const;
   [[nodiscard]] byte_buffer wrapped(std::uint32_t method, bytes_view arguments) const;
 

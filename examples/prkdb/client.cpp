@@ -52,6 +52,12 @@ awaitable<std::optional<std::uint32_t>> group_at(basic_rpc_client<env>& node, co
   co_return read_value<raft::member_view>(result.view()).value_or(raft::member_view()).group;
 }
 
+/// If so, this machine shares the members' addresses, as in server_list::may_name_group().
+bool is_listed(const address& reached, bytes_view members) {
+  return std::ranges::any_of(from_bytes<member_list>(as_text(members)).members,
+                             [&](const member_entry& each) { return address::parse(each.address) == reached; });
+}
+
 }  // namespace
 
 struct client::shared_writes {
@@ -128,10 +134,10 @@ awaitable<void> client::follow(const referral& named, time_point deadline) {
     return std::max<duration>(deadline - env_.now(), std::chrono::milliseconds(1));
   };
   const byte_buffer request = request_of(options_.token, to_bytes(members_request{false}));
-  byte_buffer ignored;
+  byte_buffer listed;
   const connection over = connection_to(named.node);
   const rpc_status ended =
-      co_await over->call(static_cast<std::uint32_t>(method::members), request.view(), ignored, left());
+      co_await over->call(static_cast<std::uint32_t>(method::members), request.view(), listed, left());
   std::optional<std::uint32_t> ours;
   if (ended.ok()) ours = co_await group_at(*over, options_.token, left());
   if (!over->is_connected()) connections_[named.node] = nullptr;
@@ -139,7 +145,8 @@ awaitable<void> client::follow(const referral& named, time_point deadline) {
   // From this machine, the leader's address may lead nowhere, or to another cluster.
   const connection to_leader = connect(named.leader);
   const std::optional<std::uint32_t> theirs = co_await group_at(*to_leader, options_.token, left());
-  if (!theirs || (*ours != 0 && *theirs != 0 && *theirs != *ours)) co_return;
+  if (!theirs) co_return;
+  if (*theirs != 0 && (*ours != 0 ? *theirs != *ours : !is_listed(addresses_[named.node], listed.view()))) co_return;
   addresses_.resize(given_ + 1);
   connections_.resize(given_ + 1);
   if (std::exchange(addresses_[given_], named.leader) != named.leader) connections_[given_] = to_leader;

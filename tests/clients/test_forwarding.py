@@ -22,12 +22,15 @@ given, ctl = {given}, {ctl}
 
 
 class Forwarding(GroupCase):
-    def begin(self, release: str = "new", tls: bool = False) -> None:
+    def lay_out(self, tls: bool = False) -> None:
         self.found(0, tls=tls)
         self.outside = self.root / "outside"
         self.outside.mkdir()
         self.addresses = [f"unix:{node}.socket" for node in (1, 2, 3)]
         self.given = [f"unix:../{node}.socket" for node in (1, 2, 3)]
+
+    def begin(self, release: str = "new", tls: bool = False) -> None:
+        self.lay_out(tls)
         for node in 1, 2, 3:
             self.start(node, release)
         until(lambda: self.attempt(*self.ctl_command("status")).returncode == 0)
@@ -111,6 +114,29 @@ with lockstep.Client("sample", given, tls=tls) as it:
         self.ctl(*ADD)
         self.script('lockstep.Client("sample", given).apply("add", who="ann", amount=1)')
         self.assertEqual(self.ctl("read", "get", '{"who": "ann"}', given=other), 0)
+
+    def test_a_member_without_a_group_does_not_lead_into_another(self) -> None:
+        self.lay_out()
+        other = self.start_other_group()
+        self.start(2)
+        until((self.root / "2.socket").exists)
+        for command in ADD, ("backup", "copy"), ("transfer", "1"):
+            self.assertNotEqual(self.attempt(*self.outside_command("--timeout", "2s", *command)).returncode, 0)
+        self.assertIn("unix:1.socket may belong to another group", self.attempt(*self.outside_command("status")).stdout)
+        printed = self.script("""
+try:
+    lockstep.Client("sample", given, timeout=2).apply("add", who="ann", amount=1)
+except lockstep.Unavailable as error:
+    print(error)
+""")
+        self.assertIn("no given address has named its group", printed)
+        self.assertEqual(self.ctl("read", "get", '{"who": "ann"}', given=other), 0)
+
+    def test_a_dead_member_is_shown_with_the_endpoint_that_has_failed(self) -> None:
+        self.begin("shipping")
+        dead = self.leader() % 3 + 1
+        self.kill(dead)
+        self.assertIn(f"unix:../{dead}.socket", self.attempt(*self.outside_command("status")).stdout)
 
     def test_an_empty_node_with_the_id_of_the_leader_does_not_hide_it(self) -> None:
         self.begin("old")

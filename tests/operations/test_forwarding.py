@@ -46,6 +46,21 @@ class Forwarding(Case):
             until(lambda: f"file{turn}" in outside.output(f"{ctl} history"))
             self.assertIn("not a member", outside.attempt(f"{ctl} remove 9").stderr)  # which only a leader says
 
+    def test_a_member_without_a_group_does_not_lead_into_another(self) -> None:
+        ours, other, door = Live(self), Live(self), next(PORTS)
+        other.start()
+        other.await_leaders()
+        ours.start(2)
+        outside = Outside(self, {door: ours.port[2], **{ours.port[n]: other.port[n] for n in (1, 3)}}, [])
+        done = outside.attempt(f"live_ctl --endpoints {HOST}:{door} --timeout 2s remove 3")
+        self.assertIn("nothing was changed", done.stderr)
+
+    def test_prkdb_exits_as_the_others_on_an_address_of_another_machine(self) -> None:
+        outside = Outside(self, {}, [next(PORTS)])
+        for flag in "--listen", "--http", "--metrics":
+            done = outside.attempt(f"prkdb leader --insecure {flag} 192.0.2.1:8080 --data-dir data")
+            self.assertEqual(done.returncode, 5, done.stderr)
+
     def test_chat(self) -> None:
         system = Chat(self)
         for turn, (outside, given) in enumerate(self.lists(system)):

@@ -130,5 +130,17 @@ TEST_F(rpc_server_list, returns_to_the_given_addresses_after_a_lost_connection) 
   EXPECT_THAT(go_on(7), ElementsAre("a", "b", "c", "n1", "n2", "n3", "a"));
 }
 
+TEST_F(rpc_server_list, an_advertised_address_names_the_group_only_if_the_client_shares_the_addresses) {
+  give({"door", "n2"});
+  list.meet(at("door"), 1);
+  list.meet(at("n3"), 3);
+  list.meet(at("n2"), 1);
+  EXPECT_TRUE(list.may_name_group(at("door")));
+  EXPECT_FALSE(list.may_name_group(at("n3")));
+  list.meet(at("n2"), 2);
+  list.fail(at("n2"), "refused");
+  EXPECT_TRUE(list.may_name_group(at("n3")));
+}
+
 }  // namespace
 }  // namespace lockstep::server_list_test

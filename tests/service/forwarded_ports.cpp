@@ -15,10 +15,13 @@ class forwarded_ports : public engine_fixture {
  protected:
   static constexpr duration no_detour = 500ms;
 
-  node_id start_bank() {
+  forwarded_ports() {
     std::vector<address> targets;
     for (const auto& [id, where] : group.cluster().members) targets.emplace_back(where);
     forwarder.emplace(run, targets);
+  }
+
+  node_id start_bank() {
     start<v1::service>();
     auto client = client_of<v1::service>();
     (void)get(client.apply(one));
@@ -107,6 +110,19 @@ TEST_P(forwarded_ports, leave_the_advertised_address_for_a_leader_that_none_reac
   run.in().net().unblock(*visitors_machine, group.member(leader));
   auto client = bank_through({leader % 3 + 1, (leader + 1) % 3 + 1});
   EXPECT_EQ(get(client.apply(one, no_detour)).balance, 2);
+}
+
+// For all that the client can tell, another group of this name runs at the advertised addresses.
+TEST_P(forwarded_ports, to_a_member_without_a_group_do_not_let_an_advertised_address_choose_one) {
+  for (const node_id id : {1U, 3U}) run.in().net().block(group.member(2), group.member(id));
+  start<v1::service>();
+  auto direct = client_of<v1::service>(at(2));
+  EXPECT_EQ(get(direct.apply(one, 30s)).balance, 1);
+
+  auto client = bank_through({2});
+  EXPECT_THAT(refusal_of(client.apply(one, 3s)), HasSubstr("no given address has named its group yet"));
+  for (const node_id id : {1U, 3U}) run.in().net().unblock(group.member(2), group.member(id));
+  EXPECT_EQ(get(client.apply(one, 30s)).balance, 2);
 }
 
 }  // namespace

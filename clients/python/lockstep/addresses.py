@@ -76,6 +76,11 @@ class Addresses:
     def is_advertised(self, address: str, member: int) -> bool:
         return self._advertised.get(member) == address
 
+    def may_name_group(self, address: str) -> bool:
+        """For a client that has no group yet. An advertised address may only if it shares the members' addresses."""
+        advertised = self._advertised.items()
+        return address in self.given or any(at in self.given and self._is(at, member) for member, at in advertised)
+
     def unreached_leader(self) -> str:
         """The end of a message about a failed call. Empty unless a leader is known that no address has reached."""
         leader, advertised = self.leader, self._advertised

@@ -35,6 +35,7 @@ NOT_LEADER, BUSY, UNKNOWN, NOT_IN_SHAPE = 2, 3, 5, 7  # codes of a failure
 
 _TERMS_PER_HISTORY = 10**9  # a restored or recovered group begins at the next multiple
 _RESULT_TOO_LARGE = "result exceeds the size limit"  # part of the protocol
+_UNNAMED = "no given address has named its group yet"
 _UNANSWERED_SECONDS = 0.75  # in all, of calls that gave up before a member counted as silent
 _SETTLED_SECONDS = 5.0
 _UNREACHED = BROKEN + (NotAdmitted,)
@@ -160,6 +161,9 @@ class Route:
             connection.group, term = named or (0, 0)
             connection.lacks_group = named is not None and connection.group == 0
             if connection.group not in (0, self._group):
+                if not self._group and not self.addresses.may_name_group(address):
+                    self.addresses.meet(address, STRANGER)
+                    raise ConnectionRefusedError("it may belong to another group: " + _UNNAMED)
                 may_decide = address in self.given and time.monotonic() >= self._settled_until
                 if connection.group in self._superseded or (self._group and not may_decide):
                     self.addresses.meet(address, STRANGER)

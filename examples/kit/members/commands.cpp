@@ -72,7 +72,7 @@ class search {
   /// From this machine, an address that a member has named may lead to another group.
   awaitable<answer> ask_within_group(address at, const request& asked) {
     const bool is_given = std::count(group_.endpoints.begin(), group_.endpoints.end(), at) != 0;
-    if (!is_given && group_id_ != 0) {
+    if (!is_given && (group_id_ != 0 || !nodes_.may_name_group(at))) {
       request look;
       look.limit = std::min<duration>(asked.limit, 2s);
       look.is_direct = true;
@@ -81,7 +81,7 @@ class search {
       if (there.seen.group != 0 && there.seen.group != group_id_) {
         answer foreign;
         foreign.is = verdict::unreachable;
-        foreign.text = at.to_string() + " belongs to another group of this name";
+        foreign.text = lockstep::detail::foreign_group_text(at, group_id_ != 0);
         co_return foreign;
       }
     }

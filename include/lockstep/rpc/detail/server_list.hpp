@@ -80,6 +80,12 @@ class server_list {
     const auto replaces = [&](const server& each) { return each.is_given && each.reaches(all_[at].advertiser); };
     return std::any_of(all_.begin(), all_.end(), replaces);
   }
+  /// Whether the node there may tell a client that has no group yet which one is meant. An advertised address may only
+  /// if the client shares the members' addresses: a member has answered at a given address that it also advertises.
+  [[nodiscard]] bool may_name_group(const address& where) const {
+    const auto vouches = [&](const server& it) { return it.is_given && (it.where == where || it.is(it.advertiser)); };
+    return std::any_of(all_.begin(), all_.end(), vouches);
+  }
   /// The last error of each failing address; empty: none fails.
   [[nodiscard]] std::string errors() const {
     std::string text;
@@ -182,5 +188,11 @@ class server_list {
   std::vector<server> all_;
   node_id sought_ = 0;  // by next_way_to()
 };
+
+/// Why a client does not use the node at `where`.
+inline std::string foreign_group_text(const address& where, bool has_group) {
+  return where.to_string() + (has_group ? " belongs to another group of this name"
+                                        : " may belong to another group: no given address has named its group yet");
+}
 
 }  // namespace lockstep::detail

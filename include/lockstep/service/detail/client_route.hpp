@@ -170,7 +170,6 @@ awaitable<group_answer> client_route<Env>::ask_once(std::uint32_t method, bytes_
     if (method == propose_method || method == read_method) check_.note_service(answer.at.epoch);
   } else if (status.code() == errc::remote_failure && status.remote_code() == refused_not_leader) {
     was_refused_ = true;
-    if (const std::string refusal = check_.last_refusal(); !refusal.empty()) answer.text += "; " + refusal;
   }
   co_return answer;
 }

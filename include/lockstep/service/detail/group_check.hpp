@@ -41,7 +41,7 @@ class group_check {
     const rpc_status status = co_await peer->call(member_view_method, {}, result, limit);
     const bool has_answered =
         status.ok() || status.code() == errc::unknown_method || status.code() == errc::remote_failure;
-    if (!has_answered) co_return rpc_status(errc::closed, 0, at.to_string() + " has not named its group");
+    if (!has_answered) co_return rpc_status(errc::closed, 0, at.to_string() + ": " + status.message());
     const std::optional<member_view> seen = read_value<member_view>(result.view());  // older releases have none
     if (seen && !accept(rpc, at, *seen)) co_return rpc_status(errc::closed, 0, refusal_of(at));
     if (!seen || seen->group != 0) passed_ = peer;
@@ -57,10 +57,6 @@ class group_check {
   /// Likewise, for the member that was checked last.
   void note_service() { note_service(met_[group_]); }
 
-  /// Names an address that was refused a moment ago; empty: none.
-  [[nodiscard]] std::string last_refusal() const {
-    return !foreign_.empty() && is_foreign(foreign_.back()) ? refusal_of(foreign_.back()) : std::string();
-  }
   [[nodiscard]] bool is_foreign(const address& at) const {
     return env_.now() < foreign_until_ && std::find(foreign_.begin(), foreign_.end(), at) != foreign_.end();
   }
@@ -98,8 +94,12 @@ class group_check {
     if (way != address::parse(view_.members.at(view_.leader))) settled_until_ = env_.now() + avoided_for;
     rpc.prefer(*way);
   }
-  /// Adds to the text of a failure that only followers were reached, if that is so.
+  /// Adds to the text of a failure which address was refused a moment ago, and whether only followers were reached.
   [[nodiscard]] std::string explain(basic_rpc_client<Env>& rpc, std::string text) const {
+    if (!foreign_.empty() && is_foreign(foreign_.back())) {
+      const std::string refusal = refusal_of(foreign_.back());
+      if (text.find(refusal) == std::string::npos) text += (text.empty() ? "" : "; ") + refusal;
+    }
     const lockstep::detail::server_list& servers = servers_of(rpc);
     if (!knows_leader() || servers.reaches(view_.leader)) return text;
     const auto is_reached = [&servers](const auto& member) { return servers.reaches(member.first); };
@@ -111,7 +111,9 @@ class group_check {
   static constexpr duration avoided_for = std::chrono::seconds(5);  // the node there may yet be replaced by a member
 
   [[nodiscard]] bool is_given(const address& at) const { return std::count(given_.begin(), given_.end(), at) != 0; }
-  static std::string refusal_of(const address& at) { return at.to_string() + " belongs to another group of this name"; }
+  [[nodiscard]] std::string refusal_of(const address& at) const {
+    return lockstep::detail::foreign_group_text(at, group_ != 0);
+  }
 
   void pass_on(basic_rpc_client<Env>& rpc) const {
     rpc.set_servers(known_);
@@ -122,7 +124,8 @@ class group_check {
     const group_id found = seen.group;
     if (found != 0) met_[found] = std::max(met_[found], seen.term);
     if (found == 0 || found == group_) return true;
-    if (group_ == 0 || (is_given(at) && !superseded_.contains(found) && env_.now() >= settled_until_)) {
+    const bool may_change = is_given(at) && !superseded_.contains(found) && env_.now() >= settled_until_;
+    if (group_ == 0 ? servers_of(rpc).may_name_group(at) : may_change) {
       if (std::exchange(group_, found) != 0) rpc.set_servers(known_ = given_);
       view_ = {};
       foreign_.clear();
