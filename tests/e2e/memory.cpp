@@ -137,6 +137,7 @@ channel_options as_node(node_id id) {
   channel_options options;
   options.cluster = "memory";
   options.node = id;
+  options.handshake_timeout = std::chrono::minutes(8);  // the follower waits while the leader fills its log
   return options;
 }
 
@@ -161,8 +162,8 @@ awaitable<void> fill(append_log& log, std::uint64_t bytes) {
 
 awaitable<void> lead(real::env& env, append_log& log, std::uint64_t bytes, int connected) {
   channel to(env, stream_of(env, connected), as_node(1));
-  co_await to.handshake();
   co_await fill(log, bytes);
+  co_await to.handshake();
   catchup_source source(env, log);
   try {
     co_await source.serve(to);
