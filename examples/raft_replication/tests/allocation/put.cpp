@@ -24,18 +24,21 @@ namespace {
 using namespace std::chrono_literals;
 
 constexpr std::size_t warm_up = 20'000;  // fills the change feeds
-constexpr std::size_t measured = 10'000;
+constexpr std::size_t window = 1000;
+constexpr std::size_t windows = 10;
 
-/// Counts the allocations of `measured` puts, made by any number of clients.
+/// Finds the fewest allocations in a window of puts, made by any number of clients. Work that follows the clock, such
+/// as a status, a comparison of states or an election on a stalled machine, spoils only some windows.
 struct put_count {
   void add_put() {
-    ++puts;
-    if (puts == warm_up) before = test::allocations();
-    if (is_done() && after == 0) after = test::allocations();
+    if (++puts % window != 0) return;
+    const std::size_t now = test::allocations();
+    if (puts > warm_up) fewest = std::min(fewest, now - before);
+    before = now;
   }
-  [[nodiscard]] bool is_done() const noexcept { return puts >= warm_up + measured; }
+  [[nodiscard]] bool is_done() const noexcept { return puts >= warm_up + windows * window; }
 
-  std::size_t puts = 0, before = 0, after = 0;
+  std::size_t puts = 0, before = 0, fewest = SIZE_MAX;
 };
 
 awaitable<void> keep_putting(rpc_client& to, std::size_t client, put_count& count) {
@@ -73,7 +76,7 @@ awaitable<std::size_t> count_allocations(Client& to, std::size_t clients) {
   task_group all(co_await this_coro::executor);
   for (std::size_t i = 0; i < clients; ++i) all.spawn(keep_putting(to, i, count));
   co_await all.join();
-  co_return count.after - count.before;
+  co_return count.fewest;
 }
 
 /// Three nodes in one process, over loopback. The parameter is the number of clients.
@@ -113,12 +116,9 @@ struct put_allocation : testing::TestWithParam<std::size_t> {
 
   template <class Client>
   void expect_no_allocation_by(Client& client) {
-    const time_point began = env.now();
     const std::size_t counted = test::run_counting(io, count_allocations(client, GetParam()));
     test::run(io, client.close());
-    // What remains is not per put: the logs' tails grow in chunks, each node examines its status once a second, and
-    // the nodes compare their states every ten.
-    EXPECT_LT(counted, measured / 20 + 600 * static_cast<std::size_t>(1 + (env.now() - began) / 10s));
+    EXPECT_LT(counted, window / 20);  // the logs' tails grow in chunks
     RecordProperty("allocations", std::to_string(counted));
   }
 
