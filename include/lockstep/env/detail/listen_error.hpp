@@ -3,6 +3,7 @@
 
 #include "lockstep/async/asio_compat.hpp"
 #include "lockstep/base/address.hpp"
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/base/errors.hpp"
 
 #include LOCKSTEP_ASIO(asio/error.hpp)
