@@ -135,10 +135,10 @@ time_point member_leading<Env>::look(task_group& tasks) {
   is_writing_ = true;
   if (must_name_history(status)) {
     tasks.spawn(write(history_record(status)));
-    return time_point::max();
+  } else {
+    tasks.spawn(write(plan_.next.empty() ? std::string(tick_request) : std::string(upgrade_request) + plan_.next));
   }
-  tasks.spawn(write(plan_.next.empty() ? std::string(tick_request) : std::string(upgrade_request) + plan_.next));
-  return time_point::max();
+  return is_writing_ ? time_point::max() : write_again_at_;  // a refusal at once wakes no caller
 }
 
 template <environment Env>
