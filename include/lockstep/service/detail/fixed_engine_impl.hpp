@@ -152,6 +152,7 @@ bool fixed_engine<Env>::must_seal() const {
 template <environment Env>
 awaitable<void> fixed_engine<Env>::seal_upgrade() {
   const index_t upgrade = machine_.service->unsaved_upgrade;
+  const index_t applied = checked().at().index;
   const std::uint64_t rewinds = log().rewinds();
   index_t sealed = 0;
   try {
@@ -164,7 +165,7 @@ awaitable<void> fixed_engine<Env>::seal_upgrade() {
   } catch (const system_error& error) {  // the member reports its disk's errors
     if (is_cancelled(error.code())) throw;
   }
-  const bool is_done = sealed != 0 && log().base().index >= sealed;
+  const bool is_done = sealed != 0 && log().base().index >= applied;  // a full disk may have kept the segment open
   if (is_done && machine_.service->unsaved_upgrade == upgrade) machine_.service->unsaved_upgrade = 0;
   if (!is_done) co_await sleep_for(env_, std::chrono::seconds(1));
   is_sealing_ = false;
@@ -180,7 +181,7 @@ awaitable<group_answer> fixed_engine<Env>::propose(bytes_view record, duration l
   if (!command_in(record) && is_settled() && keepalives_.take(record)) co_return co_await keepalives_.confirm(limit);
   const std::uint64_t tenure = current_role().tenure;
   room_claim room(checked().room(), record.size());
-  if (!room.try_enter(env_.now())) {
+  if (!is_establishing_ && !room.try_enter(env_.now())) {  // the reserve has room for a leader's first record
     const std::function<bool()> is_deposed = [this, tenure] { return !leads_in(tenure); };
     group_answer granted = co_await room.wait(deadline, &is_deposed);
     if (!granted.ok() && !is_deposed()) co_return granted;
