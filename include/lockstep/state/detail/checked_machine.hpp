@@ -216,7 +216,7 @@ class checked_machine {
     try {
       co_await machine_->snapshot(to);
     } catch (const replicated::unrestorable_state& why) {  // the older snapshot and the log stay
-      throw worded_error(errc::malformed, why.what());
+      throw system_error(errc::malformed, why.what());
     }
     is_too_large_ = is_too_large_ && to.count() > options_.max_state_bytes;
     advise(to);
