@@ -17,6 +17,7 @@
 #include "lockstep/base/detail/os/system.hpp"
 #include "lockstep/sim/detail/trace_words.hpp"
 #include "lockstep/sim/node.hpp"
+#include "lockstep/state/detail/crash_note.hpp"
 
 #include <dlfcn.h>
 #include <pthread.h>
@@ -42,8 +43,11 @@ namespace lockstep::sim::detail {
   std::abort();
 }
 
+inline constexpr const char* instead_in_apply = "the context's `time`, or a value that the request carries,";
+
 inline void not_inside_run(const char* called, const char* instead) {
-  if (running_world) refuse(*running_world, called, instead);
+  if (!running_world) return;
+  refuse(*running_world, called, replicated::detail::crash_note::record() != 0 ? instead_in_apply : instead);
 }
 
 inline constexpr const char* instead_of_clocks = "env.now() or env.wall_now()";

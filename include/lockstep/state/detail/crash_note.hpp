@@ -23,6 +23,9 @@ class crash_note {
   crash_note(const crash_note&) = delete;
   ~crash_note() { applying = 0; }
 
+  /// The log's index of the record that this thread applies now; 0: none.
+  [[nodiscard]] static index_t record() noexcept { return applying; }
+
   /// Handles those signals of a crash that the program does not handle. The process still ends by the signal.
   static void print_on_crash() noexcept {
     for (const int number : {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT, SIGTRAP}) {
