@@ -26,7 +26,7 @@ awaitable<void> count_up(sim::env& env, app::service::client<sim::env>& client) 
   }
 }
 
-void scenario(sim::simulation& run) { sim::lifetime<app::service>(run, count_up); }
+void scenario(sim::simulation& run) { sim::lifetime<app::service>(run, count_up, app::configure); }
 
 }  // namespace
 

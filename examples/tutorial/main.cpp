@@ -58,6 +58,7 @@ int main(int argc, char** argv) {
   // Without --peer, three members run in the current directory.
   const replicated::cluster local("shop", {{1, "unix:1.socket"}, {2, "unix:2.socket"}, {3, "unix:3.socket"}});
   service_program<app::service> program(local);
+  app::configure(program.engine_options);
   program.add_command("add", {"NAME", "AMOUNT"}, "Adds to a counter, and prints it", count);
   program.add_command("sell", {"NAME", "AMOUNT"}, "Sells from the stock", sell);
   program.add_command("stock", {"NAME"}, "Prints the stock", stock);

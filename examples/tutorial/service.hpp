@@ -62,4 +62,7 @@ struct counters {
 // Add new requests, and new fields, at the end. The other engines are sequencer::service and shipping::service.
 using service = raft::service<counters, add, get, sell>;
 
+// Sets the members' options, for the program and for its simulation.
+inline void configure(service::engine_options& /*options*/) {}
+
 }  // namespace app

@@ -50,7 +50,7 @@ awaitable<void> visit(sim::env& env, app::service::client<sim::env>& client) {
   co_await count_up(env, client);
 }
 
-void scenario(sim::simulation& run) { sim::lifetime<app::service>(run, visit); }
+void scenario(sim::simulation& run) { sim::lifetime<app::service>(run, visit, app::configure); }
 
 }  // namespace
 

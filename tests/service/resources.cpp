@@ -197,6 +197,17 @@ TEST_P(service_resources, full_disks_serve_reads_after_a_power_loss_of_all_membe
   EXPECT_EQ(count_as_new_client(), keys);
 }
 
+TEST_P(service_resources, a_new_leader_serves_reads_although_not_even_deletions_pass) {
+  limit_disks({1, 2, 3});
+  launch();
+  const int keys = fill(fill(0, large), 800);
+  for (int restarts = 0; restarts != 12; ++restarts) {  // each start grants another allowance
+    (void)fill(keys, 0);
+    for (const node_id id : {1U, 2U, 3U}) group.member(id).start();
+    ASSERT_EQ(count_as_new_client(), keys);
+  }
+}
+
 TEST_P(service_resources, disks_that_are_too_small_for_the_options_take_snapshots_early) {
   compact(64 << 20, 64 << 20);
   limit_disks({1, 2, 3});

@@ -16,6 +16,8 @@ namespace lockstep::replicated {
 
 namespace detail {
 
+struct simulator_access;
+
 enum class starts : std::uint8_t { as_founder, by_joining };
 
 inline std::function<void(const member_event&)> event_printer(const cluster& group, node_id id) {
@@ -160,6 +162,7 @@ class service_member {
  private:
   template <class, class, class, class...>
   friend struct basic_service;
+  friend struct detail::simulator_access;
 
   service_member(Env& env, state_type& state, const detail::member_setup<engine>& setup)
       : env_(env), machine_(state), listen_(setup.with.listen), certain_address_(setup.certain_address) {}

@@ -2,6 +2,8 @@
 #pragma once
 
 #include "lockstep/raft/recover.hpp"
+#include "lockstep/sim/detail/life/backups.hpp"
+#include "lockstep/sim/detail/life/steps.hpp"
 #include "lockstep/sim/service.hpp"
 
 namespace lockstep::sim {
@@ -37,58 +39,49 @@ class service_life {
   void transfer(node_id successor, bool forces = false);
 
  private:
-  using job = std::function<awaitable<bool>(env&)>;
-  static constexpr bool has_promotions = replicated::detail::has_promotions<typename Service::engine_options>;
-  static constexpr duration patience = std::chrono::seconds(120);
+  static constexpr detail::life::engine kind = detail::life::engine_of<typename Service::engine_options>;
+
+  class visited_site;
 
   awaitable<void> keep_visiting(env& on);
-  void stop_clients();
-
-  awaitable<void> do_job(env& on);
-  void insist(const std::string& what, job attempt);
-  awaitable<bool> ask(env& on, address member, std::uint32_t method, const byte_buffer& arguments);
-  awaitable<bool> check_health(env& on);
-  awaitable<bool> back_up(env& on);
-  static awaitable<void> restore_member(env& on, raft::recovery_options options);
-  [[nodiscard]] address address_of(node_id id) const { return address(group_.cluster().members.at(id)); }
-  [[nodiscard]] std::vector<node*> machines() const;
-  void change(replicated::change_type type, node_id id);
+  awaitable<void> visit_once(env& on, client_type& client);
+  void add_drawn_steps();
   void await_service();
-
-  void suffer_faults();
-  void end_sessions();
-  void skip_time();
-  void fail_over();
   void replace_member();
   void restore();
 
   simulation& run_;
   const visit visit_;
   const service_group group_ = add_service<Service>(run_);
-  random_stream random_ = run_.random("lifetime");
+  const std::unique_ptr<visited_site> site_;
   std::vector<std::pair<std::string, std::function<void()>>> steps_;
-  std::vector<node*> clients_;
-  node* operator_ = nullptr;
-  job job_;
-  bool is_job_done_ = true;
-  std::string obstacle_;  // why the job's last attempt has failed
   node_id leader_ = 0;
   std::uint64_t visits_ = 0;
 };
 
-/// Runs three members through faults, ended sessions, a skipped day, a failover, a new member and a restore.
+/// Runs three members through faults, ended sessions, a skipped day, a failover, a new member, a restore and restarts.
 /// Two clients call `each_visit` again and again. It checks its answers with simulation::require(), and returns within
-/// a minute. A crash or a system_error may end it anywhere. No step loses an acknowledged request, as long as the
-/// sequencer has quorum_acks.
+/// a minute. A crash or a system_error may end it anywhere, but an error of the service's own fails the run: a read()
+/// that throws, or a request or an answer that is too long.
+///
+/// No step loses an acknowledged request, as long as the sequencer has quorum_acks. For that, the clients stop before a
+/// restore, and before a change of a leader that acknowledges alone.
 ///
 /// @code
 /// awaitable<void> visit(sim::env& env, bank::client<sim::env>& client);   // some calls, and checks of their answers
 /// void scenario(sim::simulation& run) { sim::lifetime<bank>(run, visit); }
 /// @endcode
+///
+/// @param configure  sets the options that the deployed program sets.
+/// @param on_open    see service_group::on_open().
 template <class Service>
-void lifetime(simulation& run, typename service_life<Service>::visit each_visit) {
+void lifetime(simulation& run, typename service_life<Service>::visit each_visit,
+              const std::function<void(typename Service::engine_options&)>& configure = {},
+              service_group::opener<std::type_identity_t<Service>> on_open = {}) {
   const auto life = std::make_shared<service_life<Service>>(run, std::move(each_visit));
   run.keep(life);
+  if (configure) configure(life->group().template options<Service>());
+  life->group().template on_open<Service>() = std::move(on_open);
   life->live();
 }
 

@@ -2,11 +2,15 @@
 #pragma once
 
 #include "lockstep/raft/service.hpp"
+#include "lockstep/sim/detail/life/machine.hpp"
+#include "lockstep/sim/detail/service_observer.hpp"
 #include "lockstep/sim/simulation.hpp"
 
 #include <any>
+#include <deque>
 #include <functional>
 #include <list>
+#include <map>
 #include <memory>
 #include <string>
 #include <utility>
@@ -25,6 +29,10 @@ concept raft_service = std::same_as<typename Service::engine_options, raft::node
 /// Refers to the members that add_service() has added. Copies refer to the same ones.
 class service_group {
  public:
+  /// The type of service_program::on_open, for the simulator.
+  template <class Service>
+  using opener = std::function<void(env&, replicated::service_member<env, Service>&)>;
+
   /// Use add_service().
   service_group(simulation& run, std::size_t count, const std::string& name)
       : shared_(std::make_shared<shared>(run, name)) {
@@ -33,15 +41,15 @@ class service_group {
     options.snapshot_after_bytes = std::uint64_t{500} << run.random("snapshots of " + name).below(5);
     options.keep_log_bytes = 0;
     options.log.segment_bytes = 8192;
-    while (shared_->members.size() < count) (void)add_machine();
-    shared_->founders = shared_->of;
+    for (node_id id = 1; id <= count; ++id) shared_->of.members[id] = add_machine().where;
+    for (machine& each : shared_->machines) each.listed = shared_->of.members;
     run.keep(shared_);
   }
 
   /// For the clients.
   [[nodiscard]] const raft::cluster& cluster() const noexcept { return shared_->of; }
   /// The machine of a member, from 1.
-  [[nodiscard]] node& member(node_id id) const { return *shared_->members.at(id - 1).machine; }
+  [[nodiscard]] node& member(node_id id) const { return shared_->machines.at(id - 1).host; }
   /// The options of the members' next starts. The first ones follow when the simulation runs.
   [[nodiscard]] raft::node_options& options() const noexcept { return shared_->options; }
   /// The same under any engine.
@@ -51,11 +59,20 @@ class service_group {
   }
   /// The options of the service layer, which apply from each member's next start.
   [[nodiscard]] raft::member_options& member_options() const noexcept { return shared_->with; }
+  /// Gets each member of that version before it runs, for while_leading() or own methods. It applies from each
+  /// member's next start.
+  template <class Service>
+  [[nodiscard]] opener<Service>& on_open() const {
+    auto* const found = shared_->find<opener<Service>>();
+    return found ? *found : shared_->by_type.emplace_back().emplace<opener<Service>>();
+  }
 
   /// Kills a member, and starts it with this version. A member that a fault keeps down gets it at its next start.
   template <class Service>
   void run_version(node_id id) const {
-    run_program(id, &program_of<Service>::live);
+    machine& chosen = shared_->machines.at(id - 1);
+    shared_->versions[id] = &program_of<Service>::live;
+    chosen.host.lives() == 0 ? chosen.start() : restart(id);
   }
 
   /// Schedules a rolling upgrade, or the way back: run_version() for each member in turn, spread over this much time.
@@ -63,7 +80,7 @@ class service_group {
   template <class Service>
   void upgrade(duration period, duration delay = duration(0)) const {
     world& in = shared_->run.in();
-    const auto count = static_cast<duration::rep>(shared_->members.size());
+    const auto count = static_cast<duration::rep>(shared_->machines.size());
     for (duration::rep id = 1; id <= count; ++id) {
       in.at(in.elapsed() + delay + period * id / count,
             [*this, id] { run_version<Service>(static_cast<node_id>(id)); });
@@ -82,31 +99,38 @@ class service_group {
  private:
   template <class Service>
   friend class service_life;
+  using machine = detail::life::machine;
 
   struct shared {
-    struct member {
-      node* machine;
-      awaitable<void> (*program)(env&, shared&, node_id);
-      std::function<awaitable<void>(env&)> prepare;  // runs before the next start
-    };
     shared(simulation& in, const std::string& name) : run(in), of(name, {}) {}
 
     simulation& run;
     raft::cluster of;
-    raft::cluster founders = of;
     raft::node_options options;
-    std::list<std::any> other_options;  // one for each engine
+    std::list<std::any> by_type;  // the options of other engines, and each service's on_open
     raft::member_options with;
-    std::vector<member> members;
+    std::deque<machine> machines;
+    std::map<node_id, awaitable<void> (*)(env&, shared&, machine&)> versions;
+    detail::service_findings findings;
     bool wants_comparison = false;
+
+    /// Null unless it was added.
+    template <class T>
+    T* find() {
+      for (std::any& each : by_type) {
+        if (T* const found = std::any_cast<T>(&each)) return found;
+      }
+      return nullptr;
+    }
   };
 
-  [[nodiscard]] node_id add_machine() const {
-    const node_id id = shared_->members.size() + 1;
+  [[nodiscard]] machine& add_machine() const {
+    shared& all = *shared_;
+    const node_id id = all.machines.size() + 1;
     const std::string host = cluster().name + std::to_string(id);
-    shared_->members.push_back({&shared_->run.in().add_node(host), nullptr, nullptr});
-    shared_->of.members[id] = host + ":7101";
-    return id;
+    machine& added = all.machines.emplace_back(all.run, id, host, host + ":7101", "/" + cluster().name);
+    added.program = [&all, &added](env& on) { return all.versions.at(added.id)(on, all, added); };
+    return added;
   }
 
   template <class Service>
@@ -115,74 +139,66 @@ class service_group {
     if constexpr (detail::raft_service<Service>) {
       return all.options;
     } else {
-      for (std::any& each : all.other_options) {
-        if (type* const found = std::any_cast<type>(&each)) return *found;
-      }
-      type& made = all.other_options.emplace_back().emplace<type>();
+      if (type* const found = all.find<type>()) return *found;
+      type& made = all.by_type.emplace_back().emplace<type>();
       made.checks = all.options.checks;
       made.snapshots.snapshot_after_bytes = all.options.snapshot_after_bytes;
       made.snapshots.keep_log_bytes = 1;
-      if constexpr (requires { made.log; }) {
-        made.log = all.options.log;
-      } else {
-        made.ordering.log = all.options.log;
-      }
+      detail::life::log_options_in(made) = all.options.log;
       return made;
     }
   }
 
-  void run_program(node_id id, decltype(shared::member::program) program) const {
-    shared::member& chosen = shared_->members.at(id - 1);
-    const bool is_first = !std::exchange(chosen.program, program);
-    if (is_first) {
-      shared_->run.run(*chosen.machine, [of = shared_.get(), id](env& on) { return start(on, *of, id); });
-    } else {
-      restart(id);
-    }
-  }
-
-  // A removed member's machine stays idle, because calm() starts every machine.
-  static awaitable<void> start(env& on, shared& all, node_id id) {
-    while (!all.of.members.contains(id)) co_await sleep_for(on, std::chrono::hours(24));
-    const auto prepare = std::exchange(all.members[id - 1].prepare, nullptr);
-    if (prepare) co_await prepare(on);
-    co_await all.members[id - 1].program(on, all, id);
-  }
-
   void restart(node_id id) const {
-    node& machine = member(id);
-    if (!machine.running()) return;
-    if (machine.paused()) {
-      machine.in().at(machine.in().elapsed() + std::chrono::milliseconds(100), [*this, id] { restart(id); });
+    node& host = member(id);
+    if (!host.running()) return;
+    if (host.paused()) {
+      host.in().at(host.in().elapsed() + std::chrono::milliseconds(100), [*this, id] { restart(id); });
     } else {
-      machine.crash();
-      machine.start();
+      host.crash();
+      host.start();
     }
   }
 
   void compare_at_first_member() const {
     shared& all = *shared_;
     all.wants_comparison = true;
-    simulation::require(
-        all.run.in().run_until([&all] { return !all.wants_comparison; }, std::chrono::seconds(60)),
-        "the members of " + all.of.name + " could not compare their states: is one down, or of another version?");
+    if (all.run.in().run_until([&all] { return !all.wants_comparison; }, std::chrono::seconds(60))) return;
+    std::string why = "is one down, or of another version?";
+    for (const machine& each : all.machines) {
+      if (!each.last_trouble.empty()) why += " The last warning of " + each.host.name + ": " + each.last_trouble + ".";
+    }
+    throw requirement_failed("the members of " + all.of.name + " could not compare their states: " + why);
   }
 
   // A class, because g++ 12 warns about a coroutine whose own template argument is in an anonymous namespace.
   template <class Service>
   struct program_of {
-    static awaitable<void> live(env& on, shared& all, node_id id) {
+    static awaitable<void> live(env& on, shared& all, machine& at) {
       const auto state = std::make_unique<typename Service::state_type>();
-      const std::string directory = "/" + all.of.name;
       const auto& options = options_in<Service>(all);
-      auto opening = all.founders.members.contains(id)
-                         ? Service::open(on, all.founders, id, *state, directory, options, all.with)
-                         : Service::open_to_join(on, all.of, id, *state, directory, options, all.with);
+      const replicated::member_options with = at.reporting(on, all.with);
+      raft::cluster group(all.of.name, at.listed);
+      group.members[at.id] = at.where;
+      auto opening = at.listed.empty() ? Service::open_to_join(on, group, at.id, *state, at.directory, options, with)
+                                       : Service::open(on, group, at.id, *state, at.directory, options, with);
       const auto self = co_await std::move(opening);
-      task_group running(on.get_executor());
-      running.spawn(self->run());
-      running.spawn(compare_on_request(on, self->untyped(), all, id));
-      co_await running.join_passing_cancellation();
+      // Only the run for a failure's report has a timeline.
+      detail::observer_of<Service> observer(all.findings, at.host.name,
+                                            replicated::detail::simulator_access::machine_of(*self),
+                                            all.run.in().keep_timeline);
+      if (const auto* const also = all.find<opener<Service>>(); also && *also) (*also)(on, *self);
+      const auto running = std::make_shared<detail::life::running_service<Service>>(on, *self);
+      at.running = running;
+      running->tasks.spawn(self->run());
+      running->tasks.spawn(compare_on_request(on, self->untyped(), all, at.id));
+      try {
+        co_await running->tasks.join_passing_cancellation();
+      } catch (const replicated::state_diverged& error) {
+        const std::string where = observer.explain_divergence();
+        if (where.empty()) throw;
+        throw replicated::state_diverged(std::string(error.what()) + ". The first difference: " + where);
+      }
     }
 
     using untyped_member = typename Service::engine::template member<env, typename Service::machine>;

@@ -17,6 +17,16 @@
 
 namespace lockstep::replicated::detail {
 
+/// Lets the simulator explain a service's failures.
+class machine_observer {
+ public:
+  virtual void has_applied(const entry& command, bytes_view result) = 0;
+  virtual void read_has_thrown(bytes_view query, const std::exception& error) = 0;
+
+ protected:
+  ~machine_observer() = default;
+};
+
 /// Adapts a state and its requests to the state_machine concept.
 /// A command is `| request number u8 | request |`, and its result is `| verdict u8 | answer or rejection |`.
 template <class State, class... Entries>
@@ -44,6 +54,8 @@ class typed_machine : public service_rules {
     for (const std::string& each : near_misses<State>()) warn(each);
   }
 
+  machine_observer* observer = nullptr;
+
   // --- requests
 
   /// @throws apply_failed: the command is not a request of this program, or the state has thrown.
@@ -53,6 +65,7 @@ class typed_machine : public service_rules {
     }
     if constexpr (has_oldest_version<State>) require_code_for(version());
     const context now = context_of(next);
+    const std::size_t begin = result.size();
     bool is_known = false;
     try {
       is_known = answer_or_reject(result, [&] {
@@ -68,10 +81,16 @@ class typed_machine : public service_rules {
                                             own().title_of(service_part::apply, next.payload));
     }
     if (!is_known) throw apply_failed(next.at.index, why_unknown(next.payload, own()) + " in this program");
+    if (observer) observer->has_applied(next, result.view().subspan(begin));
   }
   void read(bytes_view query, byte_buffer& result) {
-    const bool is_known = answer_or_reject(result, [&] { return (try_read<Entries>(query, result) || ...); });
-    if (!is_known) write_value(result, service_verdict::unknown_request);
+    try {
+      const bool is_known = answer_or_reject(result, [&] { return (try_read<Entries>(query, result) || ...); });
+      if (!is_known) write_value(result, service_verdict::unknown_request);
+    } catch (const std::exception& error) {
+      if (observer) observer->read_has_thrown(query, error);
+      throw;
+    }
   }
   [[nodiscard]] change_feed& changes() noexcept requires publishes<State> { return feed_; }
 

@@ -6,33 +6,105 @@
 namespace lockstep::sim {
 
 template <class Service>
-service_life<Service>::service_life(simulation& run, visit each_visit) : run_(run), visit_(std::move(each_visit)) {
-  for (const char* name : {"visitor1", "visitor2"}) {
-    clients_.push_back(&run.add(name, [this](env& on) { return keep_visiting(on); }));
+class service_life<Service>::visited_site final : public detail::life::site {
+ public:
+  using machine = detail::life::machine;
+
+  visited_site(simulation& of, const service_group& its)
+      : site(of, service_life::kind, its.cluster().name), group_(its) {
+    for (const auto& [id, where] : group_.cluster().members) member_ids.insert(id);
+    voter_ids = member_ids;
+    if (kind == detail::life::engine::raft) (void)group_.add_machine();  // a spare one
+    for (machine& each : group_.shared_->machines) adopt(each);
   }
-  operator_ = &run.add("operator", [this](env& on) { return do_job(on); });
-  add_step("faults", [this] { suffer_faults(); });
-  add_step("ended sessions", [this] { end_sessions(); });
-  add_step("skipped time", [this] { skip_time(); });
-  add_step("failover", [this] { fail_over(); });
+
+  std::vector<node*> visitors;
+  bool is_closed = false;  ///< a visitor that starts waits
+
+  [[nodiscard]] std::vector<node*> client_hosts() const override { return visitors; }
+  void warn_of_loss() override {
+    run.tell("  the clients stop, because the next commands could lose their last requests");
+    close();
+  }
+  void close() {
+    is_closed = true;
+    for (node* const each : visitors) each->crash();
+    pass(std::chrono::seconds(1));
+  }
+  void read_options() {
+    [[maybe_unused]] const auto& options = group_.template options<Service>();
+    if constexpr (service_life::kind == detail::life::engine::shipping) wanted.min_followers = options.min_followers;
+    if constexpr (service_life::kind == detail::life::engine::sequencer)
+      wanted = {0, options.majority_gate, options.quorum_acks};
+  }
+
+ private:
+  void has_changed(raft::change_type type, const machine& it) override {
+    if (type == raft::change_type::add_learner) group_.shared_->of.members[it.id] = it.where;
+    if (type == raft::change_type::remove) group_.shared_->of.members.erase(it.id);
+  }
+  void look_after_members() override {
+    for (const node_id id : member_ids) {
+      if (at(id).host.failure()) at(id).last_trouble = at(id).host.failure_text();
+    }
+  }
+
+  const service_group& group_;
+};
+
+template <class Service>
+service_life<Service>::service_life(simulation& run, visit each_visit)
+    : run_(run), visit_(std::move(each_visit)), site_(std::make_unique<visited_site>(run, group_)) {
+  for (const char* name : {"visitor1", "visitor2"}) {
+    site_->visitors.push_back(&run.add(name, [this](env& on) { return keep_visiting(on); }));
+  }
+  add_step("faults", [this] { detail::life::suffer_faults(*site_, site_->visitors); });
+  add_step("ended sessions", [this] { detail::life::cut_client_off(*site_); });
+  add_step("skipped time", [this] { detail::life::skip_time(*site_); });
+  add_step("failover", [this] { detail::life::fail_over(*site_); });
   add_step("new member", [this] { replace_member(); });
   add_step("restore", [this] { restore(); });
+  add_drawn_steps();
+}
+
+template <class Service>
+void service_life<Service>::add_drawn_steps() {
+  using namespace detail::life;
+  std::vector<std::pair<const char*, void (*)(site&)>> all{
+      {"rolling restart", restart_in_turn}, {"rack outages", lose_racks_in_turn}, {"downtime", stop_everything}};
+  if (kind != engine::sequencer) all.emplace_back("transfer", move_lead);
+  const auto drawn = all[site_->random.below(all.size())];
+  add_step(drawn.first, [this, perform = drawn.second] { perform(*site_); });
 }
 
 template <class Service>
 void service_life<Service>::live() {
   await_service();
   while (!steps_.empty()) {
-    std::swap(steps_[random_.below(steps_.size())], steps_.back());
+    std::swap(steps_[site_->random.below(steps_.size())], steps_.back());
     const auto [name, perform] = std::move(steps_.back());
     steps_.pop_back();
     run_.tell(name);
     run_.cover(name);
+    site_->read_options();
     perform();
     await_service();
   }
-  stop_clients();
+  site_->close();
   group_.require_equal_states();
+}
+
+template <class Service>
+void service_life<Service>::await_service() {
+  site_->calm();
+  site_->await_health();
+  site_->is_closed = false;  // no deposed leader takes requests now
+  const std::uint64_t enough = visits_ + site_->visitors.size();
+  if (!run_.in().run_until([&] { return visits_ > enough; }, std::chrono::minutes(4)))
+    site_->give_up("the members are ready, but the visits do not complete");
+  site_->await_health();
+  site_->may_need_promotion = false;
+  leader_ = site_->leader()->id;
 }
 
 // --- the clients
@@ -41,10 +113,11 @@ template <class Service>
 awaitable<void> service_life<Service>::keep_visiting(env& on) {
   replicated::client_options options;
   options.session.expiry_ns = 20'000'000'000;
+  while (site_->is_closed) co_await sleep_for(on, std::chrono::milliseconds(200));
   for (;;) {
     client_type client(on, group_.cluster(), options);
     for (std::uint64_t left = 1 + on.random() % 16; left != 0; --left, ++visits_) {
-      co_await visit_(on, client);
+      co_await visit_once(on, client);
       co_await sleep_for(on, std::chrono::milliseconds(200));
     }
     co_await client.close();
@@ -52,199 +125,67 @@ awaitable<void> service_life<Service>::keep_visiting(env& on) {
 }
 
 template <class Service>
-void service_life<Service>::stop_clients() {
-  for (node* const each : clients_) each->crash();
-  run_.in().run_for(std::chrono::seconds(1));
-}
-
-// --- the operator
-
-template <class Service>
-awaitable<void> service_life<Service>::do_job(env& on) {
-  while (!is_job_done_) {
-    is_job_done_ = co_await job_(on);
-    co_await sleep_for(on, std::chrono::milliseconds(200));
+awaitable<void> service_life<Service>::visit_once(env& on, client_type& client) {
+  try {
+    co_await visit_(on, client);
+  } catch (const replicated::call_error& error) {
+    const std::string fault = group_.shared_->findings.own_fault_in(error);
+    simulation::require(fault.empty(), "the service itself has failed a call: " + fault);
+    throw;
   }
-  for (;;) co_await sleep_for(on, std::chrono::hours(24));
-}
-
-template <class Service>
-void service_life<Service>::insist(const std::string& what, job attempt) {
-  operator_->crash();
-  job_ = std::move(attempt);
-  is_job_done_ = false;
-  operator_->start();
-  const bool is_done = run_.in().run_until([this] { return is_job_done_; }, patience);
-  simulation::require(is_done, what + " has failed: " + obstacle_);
-}
-
-template <class Service>
-awaitable<bool> service_life<Service>::ask(env& on, address member, std::uint32_t method,
-                                           const byte_buffer& arguments) {
-  replicated::client_options options;
-  options.members.push_back(member);
-  client_type client(on, group_.cluster(), options);
-  const replicated::group_answer done = co_await client.untyped().ask(method, arguments.view(), patience / 4);
-  obstacle_ = done.message();
-  co_return done.ok();
-}
-
-template <class Service>
-awaitable<bool> service_life<Service>::check_health(env& on) {
-  std::vector<replicated::member_view> all;
-  for (const auto& each : group_.cluster().members) {
-    const std::vector<address> where(1, address(each.second));
-    basic_rpc_client<env> member(
-        on, rpc_client_options(where, group_.member_options().client_purpose, group_.cluster().name));
-    byte_buffer result;
-    const rpc_status ended = co_await member.call(replicated::member_view_method, {}, result, std::chrono::seconds(5));
-    all.push_back(read_value<replicated::member_view>(result.view()).value_or(replicated::member_view()));
-    obstacle_ = each.second + ": " + (ended.ok() ? all.back().not_ready : ended.message());
-    if (!ended.ok() || !all.back().not_ready.empty()) co_return false;
-  }
-  obstacle_ = "the members do not all vote under one leader";
-  leader_ = 0;
-  for (const replicated::member_view& each : all) {
-    if (!each.votes || each.term != all.front().term || (each.leads && leader_ != 0)) co_return false;
-    if (each.leads) leader_ = each.id;
-  }
-  co_return leader_ != 0;
-}
-
-template <class Service>
-void service_life<Service>::await_service() {
-  run_.calm();
-  const job look = [this](env& on) { return check_health(on); };
-  insist("the recovery", look);
-  const std::uint64_t enough = visits_ + clients_.size();
-  simulation::require(run_.in().run_until([&] { return visits_ > enough; }, 2 * patience),
-                      "the members are ready, but the visits do not complete");
-  insist("the recovery", look);
-}
-
-template <class Service>
-node_id service_life<Service>::draw_follower() {
-  std::vector<node_id> followers;
-  for (const auto& [id, where] : group_.cluster().members) {
-    if (id != leader_) followers.push_back(id);
-  }
-  return followers[random_.below(followers.size())];
-}
-
-template <class Service>
-std::vector<node*> service_life<Service>::machines() const {
-  std::vector<node*> all = clients_;
-  for (const auto& [id, where] : group_.cluster().members) all.push_back(&group_.member(id));
-  return all;
-}
-
-template <class Service>
-void service_life<Service>::transfer(node_id successor, bool forces) {
-  byte_buffer arguments;
-  field_writer(arguments).number(successor);
-  if (forces) field_writer(arguments).number(std::uint8_t{1});
-  insist("a transfer", [&](env& on) { return ask(on, address_of(successor), replicated::transfer_method, arguments); });
-}
-
-template <class Service>
-void service_life<Service>::change(replicated::change_type type, node_id id) {
-  replicated::change_list list;
-  list.changes.push_back({type, id, type == replicated::change_type::add_learner ? address_of(id).to_string() : ""});
-  byte_buffer arguments;
-  encode_changes(arguments, list);
-  insist("a change of members",
-         [&](env& on) { return ask(on, address_of(leader_), replicated::change_method, arguments); });
 }
 
 // --- the steps
 
 template <class Service>
-void service_life<Service>::suffer_faults() {
-  fault_plan_options faults;
-  faults.lasts = std::chrono::seconds(15);
-  run_.disturb(machines(), faults);
-  run_.in().run_for(faults.lasts);
-}
-
-// The session expires in the midst of a visit, and its client finds out afterwards.
-template <class Service>
-void service_life<Service>::end_sessions() {
-  run_.in().run_for(std::chrono::milliseconds(random_.below(1000)));
-  run_.in().net().isolate(*clients_.front());
-  run_.in().run_for(std::chrono::seconds(22));
-  run_.in().net().rejoin(*clients_.front());
+node_id service_life<Service>::draw_follower() {
+  const auto follows = [this](const auto& it) { return site_->member_ids.contains(it.id) && it.id != leader_; };
+  return site_->those(follows).front()->id;
 }
 
 template <class Service>
-void service_life<Service>::skip_time() {
-  for (const auto& each : run_.in().nodes()) each->pause();
-  run_.in().run_for(std::chrono::hours(25));
-  for (const auto& each : run_.in().nodes()) each->resume();
-}
-
-template <class Service>
-void service_life<Service>::fail_over() {
-  if constexpr (has_promotions) {
-    if (group_.options<Service>().min_followers == 0) stop_clients();
-  }
-  group_.member(leader_).crash();
-  if constexpr (has_promotions) transfer(draw_follower());
-  run_.in().run_for(std::chrono::seconds(4));
+void service_life<Service>::transfer(node_id successor, bool forces) {
+  site_->insist("a transfer has failed", [&] { return site_->transfer(site_->at(successor), forces); });
 }
 
 // Where the members are fixed, a new machine takes the id of the old one.
 template <class Service>
 void service_life<Service>::replace_member() {
-  const node_id old = draw_follower();
-  if constexpr (detail::raft_service<Service>) {
-    const node_id added = group_.add_machine();
-    group_.run_program(added, group_.shared_->members[old - 1].program);
-    change(replicated::change_type::add_learner, added);
-    change(replicated::change_type::add_voter, added);
-    change(replicated::change_type::remove, old);
-    group_.shared_->of.members.erase(old);
+  detail::life::machine& old = site_->at(draw_follower());
+  if (kind != detail::life::engine::raft) {
+    site_->wipe(old);
+    return site_->start(old);
   }
-  group_.member(old).crash();
-  group_.member(old).storage = disk();
-}
-
-template <class Service>
-awaitable<bool> service_life<Service>::back_up(env& on) {
-  client_type client(on, group_.cluster());
-  const std::string directory = "/backup";
-  (void)co_await client.untyped().back_up(directory, patience);
-  co_return true;
-}
-
-template <class Service>
-awaitable<void> service_life<Service>::restore_member(env& on, raft::recovery_options options) {
-  const std::string backup = "/backup";
-  (void)co_await raft::restore_group(on, backup, options);
+  detail::life::machine& added = *site_->outsiders().front();
+  group_.shared_->versions[added.id] = group_.shared_->versions.at(old.id);
+  site_->start(added);
+  site_->add(added);
+  site_->promote(added);
+  site_->remove(old);
+  site_->wipe(old);
 }
 
 // Outside Raft a backup is a copy of a member's directory, which then catches up.
 template <class Service>
 void service_life<Service>::restore() {
-  if constexpr (detail::raft_service<Service>) {
-    stop_clients();
-    insist("a backup", [this](env& on) { return back_up(on); });
-    for (const auto& [id, where] : group_.cluster().members) {
-      raft::recovery_options options;
-      options.cluster = group_.cluster().name;
-      options.id = id;
-      options.directory = "/" + options.cluster;
-      options.log = group_.options().log;
-      group_.member(id).crash();
-      group_.member(id).storage = operator_->storage.process_crash();
-      group_.shared_->members[id - 1].prepare = [options](env& on) { return restore_member(on, options); };
-    }
+  using namespace detail::life;
+  if constexpr (kind == engine::raft) {
+    site_->warn_of_loss();
+    const file_copies backup = take_backup(*site_);
+    raft::recovery_options options;
+    options.log = group_.options().log;
+    for (auto* each : site_->members()) each->kill();
+    for (auto* each : site_->members()) restore_backup(*site_, *each, backup, options);
+    for (auto* each : site_->members()) site_->start(*each);
   } else {
-    node& restored = group_.member(random_.chance(0.5) ? leader_ : draw_follower());
-    disk copy = restored.storage.process_crash();
-    run_.in().run_for(std::chrono::seconds(3));
-    stop_clients();
-    restored.crash();
-    restored.storage = std::move(copy);
+    auto& restored = site_->at(site_->random.chance(0.5) ? leader_ : draw_follower());
+    const file_copies copy = copy_of(restored.host, restored.directory);
+    site_->pass(3s);
+    site_->warn_of_loss();
+    restored.kill();
+    restored.put(restored.directory, copy);
+    site_->tell(restored, "is set back to a copy of its directory");
+    site_->start(restored);
   }
 }
 

@@ -1,0 +1,158 @@
+// Explains the failures of a simulated service. Members compare only hashes, but here all of them are in one process.
+#pragma once
+
+#include "lockstep/service/basic_service.hpp"
+#include "lockstep/sim/detail/value_difference.hpp"
+#include "lockstep/state/detail/crash_note.hpp"
+
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+
+namespace lockstep::replicated::detail {
+
+struct simulator_access {
+  template <class Member>
+  static auto& machine_of(Member& member) noexcept {
+    return member.machine_;
+  }
+};
+
+}  // namespace lockstep::replicated::detail
+
+namespace lockstep::sim::detail {
+
+class service_observer;
+
+/// What the observers of a group's members have found.
+struct service_findings {
+  struct sample {
+    std::string member;
+    std::string shape;
+    std::string result;
+    std::optional<std::string> state;
+  };
+
+  std::map<std::pair<index_t, std::uint64_t>, sample> samples;  ///< of the newest records, by index and chain
+  std::set<service_observer*> observers;
+  std::string difference;                          ///< the first one
+  std::map<std::string, std::string> read_errors;  ///< what read() has thrown, and for which request
+
+  /// Why a client's call has failed, if the service itself is the cause. Empty: it is not.
+  [[nodiscard]] std::string own_fault_in(const replicated::call_error& error) const {
+    const std::string text = error.what();
+    const error_code code = error.code();
+    if (code == errc::answer_lost || code == errc::record_too_large || code == errc::malformed) return text;
+    if (code != errc::remote_failure) return {};
+    for (const auto& [thrown, request] : read_errors) {
+      if (text.find(thrown) != std::string::npos) return "read() of " + request + " threw: " + thrown;
+    }
+    return text.find(result_too_large_text) != std::string::npos ? text : std::string();
+  }
+};
+
+class service_observer : public replicated::detail::machine_observer {
+  using part = replicated::detail::service_part;
+
+ public:
+  /// @param compares  costs an encoding of the whole state for each command.
+  service_observer(service_findings& shared, std::string member, const replicated::detail::service_rules& rules,
+                   bool compares)
+      : found_(shared), member_(std::move(member)), rules_(rules), compares_(compares) {
+    found_.observers.insert(this);
+  }
+  service_observer(const service_observer&) = delete;
+  virtual ~service_observer() { found_.observers.erase(this); }
+
+  /// Call it when this member has diverged. @return where; empty: that is not known.
+  [[nodiscard]] std::string explain_divergence() {
+    const service_observer* next = nullptr;  // the set is in the order of addresses
+    const std::optional<std::string> own = encoded_state();
+    for (const service_observer* each : found_.observers) {
+      const bool is_comparable =
+          each->last_ == last_ && each->shape_ == shape_ && (!next || each->member_ < next->member_);
+      if (is_comparable && own && each->encoded_state().value_or(*own) != *own) next = each;
+    }
+    if (next && found_.difference.empty()) note_states("now", *own, *next->encoded_state(), next->member_);
+    return found_.difference;
+  }
+
+ private:
+  /// Nothing if the state has its own snapshot(), or waits for an upgrade.
+  [[nodiscard]] virtual std::optional<std::string> encoded_state() const = 0;
+
+  void read_has_thrown(bytes_view query, const std::exception& error) override {
+    found_.read_errors.emplace(error.what(), rules_.own().title_of(part::read, query));
+  }
+
+  void has_applied(const replicated::entry& command, bytes_view result) override {
+    last_ = {command.at.index, command.at.chain};
+    if (!compares_ || !found_.difference.empty()) return;
+    const std::string answer_bytes(as_text(replicated::detail::service_rules::compared_part(result)));
+    const service_findings::sample own{member_, shape_, answer_bytes, encoded_state()};
+    const service_findings::sample& first = found_.samples.try_emplace(last_, own).first->second;
+    const std::string request = rules_.own().title_of(part::apply, command.payload) + " in record " +
+                                std::to_string(replicated::detail::crash_note::record());
+    if (first.shape == shape_ && first.result != own.result) {
+      const auto number = static_cast<std::uint8_t>(command.payload.front());
+      const replicated::detail::shape& answer = rules_.own().find(part::apply, number)->answer;
+      note("the answers to " + request + " differ: ", "answer", answer_in(own.result, answer),
+           answer_in(first.result, answer), first.member);
+    } else if (first.shape == shape_ && first.state && own.state && first.state != own.state) {
+      note_states("after " + request, *own.state, *first.state, first.member);
+    }
+    if (found_.samples.size() > kept_samples) found_.samples.erase(found_.samples.begin());
+  }
+
+  static decoded_value answer_in(const std::string& result, const replicated::detail::shape& of) {
+    const bool is_answer = result.front() == static_cast<char>(replicated::detail::service_verdict::answered);
+    return is_answer ? value_decoder::decode(as_bytes(result).subspan(1), of) : decoded_value{{}, "a rejection", {}};
+  }
+  void note_states(const std::string& when, const std::string& own, const std::string& other,
+                   const std::string& whose) {
+    const replicated::detail::shape& of = rules_.own().find(part::state)->value;
+    note(when + ", ", "state", value_decoder::decode(as_bytes(own), of), value_decoder::decode(as_bytes(other), of),
+         whose);
+  }
+  void note(const std::string& lead, const std::string& name, const decoded_value& own, const decoded_value& other,
+            const std::string& whose) {
+    const value_difference at = own.text.empty() == other.text.empty()
+                                    ? first_difference(own, other, name)
+                                    : value_difference{name, own.shown(), other.shown()};
+    found_.difference = lead + at.path + " is " + at.one + " on " + member_ + ", but " + at.other + " on " + whose;
+  }
+
+  static constexpr std::size_t kept_samples = 256;
+
+  service_findings& found_;
+  const std::string member_;
+  const replicated::detail::service_rules& rules_;
+  const std::string shape_ = rules_.own().text();
+  const bool compares_;
+  std::pair<index_t, std::uint64_t> last_;  // the last command
+};
+
+template <class Service>
+class observer_of final : public service_observer {
+ public:
+  observer_of(service_findings& shared, std::string member, typename Service::machine& its, bool compares)
+      : service_observer(shared, std::move(member), its, compares), machine_(its) {
+    machine_.observer = this;
+  }
+  ~observer_of() override { machine_.observer = nullptr; }
+
+ private:
+  [[nodiscard]] std::optional<std::string> encoded_state() const override {
+    if constexpr (!replicated::detail::has_snapshots<typename Service::state_type>) {
+      const bool is_upgraded = machine_.effective().version == machine_.own().version;
+      if (is_upgraded && !machine_.smaller(replicated::detail::service_part::state))
+        return std::string(as_text(value_bytes(machine_.state()).view()));
+    }
+    return std::nullopt;
+  }
+
+  typename Service::machine& machine_;
+};
+
+}  // namespace lockstep::sim::detail
