@@ -51,7 +51,7 @@ stage_changes() { ./dev lint; }
 # Of what CI does not build: the benchmarks, and the scenarios with the mutants' hooks.
 stage_syntax() {
   cmake --preset gcc -B build/syntax >/dev/null
-  scripts/units.py parse build/syntax build/syntax/joined/sim_run.{blocks,engines,raft}.cpp bench
+  scripts/units.py parse build/syntax build/syntax/joined/sim_run.{blocks,engines,life,raft}.cpp bench
 }
 
 stage_headers() {
@@ -109,7 +109,8 @@ stage_assertions() {
   for scenario in $(echo "$scenarios" | cut -d ' ' -f 1); do
     case $scenario in
       canary) continue ;; # it fails on purpose
-      lifetime | lifetime_shipping | lifetime_sequencer | engine_*) seeds=20 ;;
+      lifetime | lifetime_shipping | lifetime_sequencer) continue ;; # ./dev test runs more of their seeds
+      engine_*) seeds=20 ;;
       *) seeds=80 ;;
     esac
     build/quick/bin/sim_run --scenario "$scenario" --from 21 --seeds "$seeds"

@@ -160,7 +160,7 @@ int run(const std::string& program, const request& asked) {
   for (const sim::scenario& each : scenarios) {
     const sim::exploration found = explore(each, asked);
     words << summary(each.name, found) << std::endl;
-    if (scenarios.size() == 1 && found.seeds > 1) words << pairs_table(found);
+    if (scenarios.size() == 1 && found.seeds > 1) words << pairs_table(found) << rules_table(found);
     say_what_differs(each.name, found, words);
     trace(each, asked, found);
     objects.push_back(to_json(each.name, asked, found));

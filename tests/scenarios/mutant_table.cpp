@@ -34,7 +34,7 @@ std::vector<std::string> likely_scenarios(std::string_view block) {
   if (block == "raft") order = {"raft_core", "raft_snapshots", "raft"};
   if (block == "upkeep") order = {"raft_upkeep"};
   if (block == "history" || block == "load" || block == "access") order = {"lifetime"};
-  if (block == "engine") order = {"engine_shipping", "engine_sequencer"};
+  if (block == "engine") order = {"lifetime_shipping", "lifetime_sequencer"};
   if (block == "chain") order = {"lifetime_chain"};
   if (block == "host") order = {"sharded_kv"};
   if (block == "sequencer") order = {"sequencer_core", "repair", "sequencer"};
@@ -45,7 +45,7 @@ std::vector<std::string> likely_scenarios(std::string_view block) {
   if (block == "sessions" || block == "kv") order = {"raft_sessions", "raft"};
   if (block == "succession") order = {"lifetime_shipping", "shipping"};
   if (block == "takeover") order = {"lifetime_sequencer", "sequencer_core"};
-  if (block == "ways") order = {"lifetime_shipping", "lifetime_sequencer"};
+  if (block == "ways") order = {"shipping", "lifetime_shipping", "lifetime_sequencer"};
   if (block == "hard-state" || block == "snapshots") order = {"raft_files", "raft"};
   return order;
 }

@@ -1,4 +1,5 @@
 #include "report.hpp"
+#include "scenarios.hpp"
 
 #include <unistd.h>
 
@@ -91,18 +92,33 @@ std::string summary(const std::string& scenario, const sim::exploration& found) 
 }
 
 std::string pairs_table(const sim::exploration& found) {
-  if (found.met.empty()) return {};
+  auto met = found.met;
+  std::erase_if(
+      met, [](const auto& it) { return it.first.starts_with(rule_prefix) || it.first.starts_with(decided_prefix); });
+  if (met.empty()) return {};
   const int width = std::max(3, static_cast<int>(std::to_string(found.seeds).size()) + 1);
   std::ostringstream text;
   text << "Seeds in which two procedures met. A name stands for its row, and for the column that ends the row:\n";
-  for (const auto& [name, with] : found.met) {
-    for (const auto& column : found.met) {
+  for (const auto& [name, with] : met) {
+    for (const auto& column : met) {
       if (column.first > name) break;
       text << std::setw(width) << (with.contains(column.first) ? with.at(column.first) : 0);
     }
     text << "  " << name << "\n";
   }
   return text.str();
+}
+
+std::string rules_table(const sim::exploration& found) {
+  std::ostringstream text;
+  for (const auto& each : found.met) {
+    if (!each.first.starts_with(rule_prefix)) continue;
+    const std::string rule = each.first.substr(std::string_view(rule_prefix).size());
+    const auto decided = found.met.find(decided_prefix + rule);
+    const std::string count = decided == found.met.end() ? "never" : std::to_string(decided->second.at(decided->first));
+    text << std::setw(7) << count << "  " << rule << "\n";
+  }
+  return text.str().empty() ? "" : "Seeds in which a safety rule was the deciding one:\n" + text.str();
 }
 
 nlohmann::ordered_json to_json(const std::string& scenario, const request& asked, const sim::exploration& found) {

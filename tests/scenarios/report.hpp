@@ -43,6 +43,8 @@ std::string summary(const std::string& scenario, const sim::exploration& found);
 
 /// A table of how many seeds have covered each pair of features. Empty if the scenario names none.
 std::string pairs_table(const sim::exploration& found);
+/// In how many seeds each safety rule has decided. Empty if the scenario names none.
+std::string rules_table(const sim::exploration& found);
 
 /// The summary as JSON.
 nlohmann::ordered_json to_json(const std::string& scenario, const request& asked, const sim::exploration& found);

@@ -30,65 +30,50 @@ sim::scenario service_changes();     // service_changes.cpp
 sim::scenario service_on_disk();     // service_on_disk.cpp
 sim::scenario lifetime();            // lifetime.cpp
 sim::scenario chain_lifetime();      // lifetime_chain.cpp
-sim::scenario shipping_lifetime();   // lifetime_shipping.cpp
-sim::scenario sequencer_lifetime();  // lifetime_sequencer.cpp
+sim::scenario shipping_lifetime();   // lifetime.cpp
+sim::scenario sequencer_lifetime();  // lifetime.cpp
 sim::scenario sharded_store();       // sharded_kv.cpp
 sim::scenario election_cores();      // election_core.cpp
 sim::scenario elections();           // election.cpp
 sim::scenario sequencer_cores();     // sequencer_core.cpp
 sim::scenario one_order();           // sequencer.cpp
-sim::scenario shipped_state();       // lifetime_shipping.cpp
-sim::scenario ordered_state();       // lifetime_sequencer.cpp
+sim::scenario shipped_state();       // untyped_members.cpp
+sim::scenario ordered_state();       // untyped_members.cpp
 sim::scenario elected_work();        // elected_work.cpp
 sim::scenario shared_port();         // shared_port.cpp
 sim::scenario sequencer_clients();   // sequencer_clients.cpp
-sim::scenario raft_service_life();   // lifetime_engines.cpp
-sim::scenario sequencer_service_life();
-sim::scenario shipping_service_life();
-sim::scenario repairs();     // repair.cpp
-sim::scenario partitions();  // partition.cpp
-sim::scenario canary();      // canary.cpp: has a bug on purpose
+sim::scenario raft_visits();         // visited_service.cpp
+sim::scenario sequencer_visits();    // visited_service.cpp
+sim::scenario shipping_visits();     // visited_service.cpp
+sim::scenario repairs();             // repair.cpp
+sim::scenario partitions();          // partition.cpp
+sim::scenario canary();              // canary.cpp: has a bug on purpose
 
 inline std::vector<sim::scenario> all() {
-  return {appending_log(),
-          damaged_log(),
-          lost_directory(),
-          framed_messages(),
-          remote_calls(),
-          crowded_server(),
-          catch_up(),
-          city_hall(),
-          raft_cores(),
-          raft_sessions(),
-          raft_files(),
-          raft_group(),
-          raft_snapshots(),
-          service_clients(),
-          sequencer_cores(),
-          one_order(),
-          repairs(),
-          election_cores(),
-          elections(),
-          partitions(),
-          sharded_store(),
-          service_changes(),
-          service_on_disk(),
-          raft_upkeeps(),
-          shipped_state(),
-          ordered_state(),
-          lifetime(),
-          chain_lifetime(),
-          shipping_lifetime(),
-          sequencer_lifetime(),
-          elected_work(),
-          shared_port(),
-          sequencer_clients(),
-          raft_service_life(),
-          sequencer_service_life(),
-          shipping_service_life(),
-          atomic_groups(),
-          canary()};
+  return {appending_log(),     damaged_log(),
+          lost_directory(),    framed_messages(),
+          remote_calls(),      crowded_server(),
+          catch_up(),          city_hall(),
+          raft_cores(),        raft_sessions(),
+          raft_files(),        raft_group(),
+          raft_snapshots(),    service_clients(),
+          sequencer_cores(),   one_order(),
+          repairs(),           election_cores(),
+          elections(),         partitions(),
+          sharded_store(),     service_changes(),
+          service_on_disk(),   raft_upkeeps(),
+          shipped_state(),     ordered_state(),
+          lifetime(),          chain_lifetime(),
+          shipping_lifetime(), sequencer_lifetime(),
+          elected_work(),      shared_port(),
+          sequencer_clients(), raft_visits(),
+          sequencer_visits(),  shipping_visits(),
+          atomic_groups(),     canary()};
 }
+
+/// A scenario covers the first with each safety rule that it checks, and the second when that rule has decided.
+inline constexpr const char* rule_prefix = "rule: ";
+inline constexpr const char* decided_prefix = "decided: ";
 
 /// For machines that are named n1, n2…
 inline std::map<node_id, address> numbered_members(node_id count) {

@@ -3,7 +3,9 @@
 #pragma once
 
 #include "../../support/gateway.hpp"
+#include "checker.hpp"
 #include "machine.hpp"
+#include "open_faults.hpp"
 
 #include <deque>
 
@@ -23,8 +25,14 @@ struct burst_outcome {
 
 class clients {
  public:
-  clients(sim::simulation& run, checker& by)
-      : checker_(by), has_short_sessions_(run.random("sessions").chance(0.3)), bulk_(&run.in().add_node("bulk")) {
+  clients(sim::simulation& run, checker& by, lineage& known, engine kind)
+      : has_short_sessions(run.random("sessions").chance(0.3)),
+        run_(run),
+        checker_(by),
+        known_(known),
+        kind_(kind),
+        bulk_(&run.in().add_node("bulk")),
+        holder_(&run.in().add_node("holder")) {
     if (run.random("gateway").chance(0.25)) {
       run.cover("forwarded ports");
       gateway_.emplace(run, all_addresses());
@@ -35,12 +43,15 @@ class clients {
     add(run, "visitors", &clients::come_and_go);
     add(run, "reader", &clients::keep_reading);
     if (run.random("clients").chance(0.6)) add(run, "watcher", &clients::keep_watching);
-    if (has_short_sessions_)
-      run.run(*(holder_ = &run.in().add_node("holder")),
-              [this, &run](sim::env& on) { return hold_session(on, run.random("holder")); });
+    if (run.random("cache").chance(0.6)) add(run, "cache", &clients::keep_caching);
+    run.run(*holder_, [this, &run](sim::env& on) { return hold_session(on, run.random("holder")); });
     run.run(*bulk_, [this, &run](sim::env& on) { return serve_bursts(on, run.random("bulk")); });
   }
 
+  static constexpr duration short_expiry = 5s;
+
+  const bool has_short_sessions;  ///< their renewals keep the log from being idle
+  bool holds_session = has_short_sessions;
   bool may_write = true;
   std::optional<burst> ordered;  ///< until all its calls have ended
   burst_outcome last_burst;
@@ -48,6 +59,7 @@ class clients {
 
   /// The holder must have given its session up by then, as far as the members' clocks are right.
   void note_end_of(raft::session_id gone) {
+    if (gone == last_held_) note_decision(run_, safety_rule::session_expiry);
     if (gone != held_ || holder_->paused()) return;
     holder_->in().at(holder_->in().elapsed() + short_expiry / 16, [this, gone, losses = lost_sessions] {
       if (gone == held_ && !holder_->paused() && losses == lost_sessions)
@@ -56,8 +68,7 @@ class clients {
   }
 
   [[nodiscard]] std::vector<sim::node*> hosts() const {
-    std::vector<sim::node*> found{bulk_};
-    if (holder_) found.push_back(holder_);
+    std::vector<sim::node*> found{bulk_, holder_};
     if (gateway_) found.push_back(&gateway_->host);
     for (const user& each : users_) found.push_back(each.host);
     return found;
@@ -70,31 +81,22 @@ class clients {
     }
   }
 
-  /// Names a client that has not seen an entry after this place. Empty: all have.
+  /// Names a client that has seen no write that was asked for since then. Empty: all have.
   [[nodiscard]] std::string not_beyond(const checker::moment& then) const {
     for (const user& each : users_) {
-      if (each.served_at <= then.at || each.place <= then.length)
-        return each.host->name + " is not served: " + each.error;
+      if (each.newest_at <= then.at) return each.host->name + " is not served: " + each.error;
     }
     return {};
   }
 
  private:
-  static constexpr duration short_expiry = 5s;
-
   struct user {
     explicit user(sim::random_stream its_random) : random(its_random) {}
-    void got(const entry& it) {
-      served_at = host->in().elapsed();
-      place = it.place;
-    }
-
     sim::random_stream random;
     sim::node* host = nullptr;
     bool is_remote = false;
-    duration served_at{};
-    std::uint64_t place = 0;
-    std::string error;  // of its last failed call
+    duration newest_at{};  // when the newest write that it has seen was asked for
+    std::string error;     // of its last failed call
   };
 
   void add(sim::simulation& run, const std::string& name, awaitable<void> (clients::*work)(sim::env&, user&)) {
@@ -115,9 +117,11 @@ class clients {
   raft::client_options draw_options(user& self) const {
     raft::client_options options;
     options.members = shuffled(self.random, self.is_remote ? gateway_->doors : all_addresses());
-    if (has_short_sessions_ && self.random.chance(0.3)) options.session.expiry_ns = short_expiry.count();
+    if (has_short_sessions && self.random.chance(0.3)) options.session.expiry_ns = short_expiry.count();
     return options;
   }
+
+  void note_service(user& self, const entry& it) const { self.newest_at = checker_.asked_at(it); }
 
   awaitable<void> write(office_client& by, user& self, duration lease = 0s, duration alarm = 0s) {
     if (!may_write) co_return;
@@ -135,7 +139,7 @@ class clients {
     try {
       const entry answer = co_await by.apply(wanted, limit);
       checker_.acknowledged(wanted.id, answer);
-      self.got(answer);
+      note_service(self, answer);
       co_return raft::call_effect::applied;
     } catch (const raft::call_error& error) {
       checker_.failed(wanted.id, error);
@@ -173,10 +177,22 @@ class clients {
     self.host = holder_;
     raft::client_options options = draw_options(self);
     options.session.expiry_ns = short_expiry.count();
-    for (office_client client(on, group_, options);; held_ = 0) {
+    for (;; held_ = 0) {
+      while (!holds_session) co_await sleep_for(on, 1s);
+      office_client client(on, group_, options);
+      task_group holding(on.get_executor());
+      holding.spawn(hold(on, client, self));
+      while (holds_session) co_await sleep_for(on, 1s);
+      holding.cancel();
+      co_await holding.join();
+    }
+  }
+  awaitable<void> hold(sim::env& on, office_client& client, user& self) {
+    for (;; held_ = 0) {
       co_await sleep_for(on, 1s);
-      co_await write(client, self);
-      held_ = client.untyped().session();
+      enter first;
+      (void)co_await send(client, self, first, 5s);
+      last_held_ = held_ = client.untyped().session();
       co_await client.untyped().session_lost(held_);
       if (held_ != 0) ++lost_sessions;
     }
@@ -188,7 +204,7 @@ class clients {
     try {
       const page got = co_await by.read(newest, 10s);
       checker_.read(asked, got);
-      if (!got.newest.empty()) self.got(got.newest.back());
+      if (!got.newest.empty()) note_service(self, got.newest.back());
     } catch (const raft::call_error& error) {
       self.error = error.what();
     }
@@ -240,21 +256,73 @@ class clients {
   }
 
   awaitable<void> keep_watching(sim::env& on, user& self) {
-    office_client client(on, group_, draw_options(self));
+    raft::client_options options = draw_options(self);
+    bool has_outage = false, do_outages_alternate = true;
+    options.on_watch_outage = [&](const replicated::watch_outage& it) {
+      do_outages_alternate = do_outages_alternate && it.is_over == has_outage;
+      has_outage = !it.is_over;
+    };
+    office_client client(on, group_, options);
     auto watch = client.watch();
     for (checker::watch_position at;;) {
       const raft::watched<entry> next = co_await watch.next();
-      checker_.watched(at, next.change);
-      if (next.change) self.got(*next.change);
+      if (!do_outages_alternate || has_outage) fail("a watch has not reported the end of each outage");
+      checker_.watched(at, next);
+      if (next.change) note_service(self, *next.change);
     }
   }
 
+  // Reads often, and sometimes watches from one of its reads: preferably from one that the journal lacks.
+  awaitable<void> keep_caching(sim::env& on, user& self) {
+    for (;;) {
+      const unsigned era = known_.era;
+      std::deque<office_client> some;  // they stay with different members
+      while (some.size() < 3) some.emplace_back(on, group_, draw_options(self));
+      office_client& client = some.front();
+      std::vector<raft::answer_at<page>> reads;
+      for (std::uint64_t left = self.random.between(1, 60); left != 0; --left) {
+        co_await sleep_for(on, up_to(self.random, 400ms));
+        co_await read_for_cache(some[left % some.size()], self, reads);
+      }
+      const auto is_missing = [this](const auto& it) { return !checker_.is_in_journal(it.answer.newest.back()); };
+      const auto missing = std::find_if(reads.begin(), reads.end(), is_missing);
+      if (reads.empty()) continue;
+      const raft::answer_at<page>& from = missing != reads.end() ? *missing : reads[self.random.below(reads.size())];
+      checker::watch_position at{from.answer.newest.back()};
+      auto watch = client.watch({}, from.index);
+      const raft::watched<entry> next = co_await watch.next();
+      if (known_.era != era) continue;  // a new watch does not know from which group its index is
+      checker_.watched(at, next);
+      note_decision(run_, safety_rule::watch_after_read);
+    }
+  }
+  awaitable<void> read_for_cache(office_client& by, user& self, std::vector<raft::answer_at<page>>& reads) {
+    const checker::moment asked = checker_.now();
+    const look newest;
+    const bool is_stale = self.random.chance(0.95);
+    try {
+      auto asking = is_stale ? by.read_stale(newest, 1s) : by.read_at(newest, 1s);
+      const raft::answer_at<page> got = co_await std::move(asking);
+      is_stale ? checker_.read_stale(got) : checker_.read(asked, got.answer);
+      if (got.answer.newest.empty()) co_return;
+      note_service(self, got.answer.newest.back());
+      const bool may_vanish =
+          is_stale && kind_ == engine::shipping && !known_.find(got.answer.newest.back().chain)->is_exposed;
+      if (!may_vanish || open_fault_of(run_.seed()) == open_fault::watch_from_stale_read) reads.push_back(got);
+    } catch (const raft::call_error& error) {
+      self.error = error.what();
+    }
+  }
+
+  sim::simulation& run_;
   checker& checker_;
-  const bool has_short_sessions_;  // their renewals keep the log from being idle
+  lineage& known_;
+  const engine kind_;
   sim::node* const bulk_;
-  sim::node* holder_ = nullptr;
+  sim::node* const holder_;
   std::optional<test::gateway> gateway_;
-  raft::session_id held_ = 0;
+  raft::session_id held_ = 0;  // while the holder relies on it
+  raft::session_id last_held_ = 0;
   const raft::cluster group_{cluster_name, {}};
   std::deque<user> users_;
 };

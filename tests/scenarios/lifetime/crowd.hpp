@@ -14,7 +14,7 @@ class crowd {
     in.secure();
     const auto self = std::make_shared<crowd>();
     in.run.keep(self);
-    for (const machine* each : in.members()) self->admitted_[each->where()] = 0;
+    for (const machine* each : in.members()) self->admitted_[each->where] = 0;
     sim::node& host = in.run.add("crowd", [&it = *self](sim::env& on) { return it.call(on); });
     in.insist("a crowd is not admitted", [&self] { return self->shortfall(); });
     in.pass(2s);

@@ -4,76 +4,86 @@
 #include "members.hpp"
 #include "mishaps.hpp"
 
-#include "lockstep/raft/recover.hpp"
+#include "lockstep/sim/detail/life/backups.hpp"
 
 namespace lockstep::scenarios::lifetime_scenario {
-
-inline constexpr const char* backup_directory = "/backup";
-
-template <class Result>
-awaitable<void> without_result(awaitable<Result> call) {
-  (void)co_await std::move(call);
-}
 
 /// Slows the links to the operator down, and cuts each within a second.
 inline void cut_console(site& in) {
   sim::world& world = in.run.in();
   for (machine* each : in.members()) {
-    world.net().limit_bandwidth(each->host, in.console.host, 10'000);
+    world.net().limit_bandwidth(each->host, in.shell.host, 10'000);
     world.at(world.elapsed() + up_to(in.random, 1s), [&in, &world, each] {
-      (void)world.net().reset(each->host, in.console.host);
-      world.net().limit_bandwidth(each->host, in.console.host, 0);
+      (void)world.net().reset(each->host, in.shell.host);
+      world.net().limit_bandwidth(each->host, in.shell.host, 0);
     });
   }
 }
 
+inline address_list addresses_of(site& in, const std::set<node_id>& ids) {
+  address_list all;
+  for (const node_id id : ids) all[id] = in.at(id).where;
+  return all;
+}
+
 inline void back_up(site& in) {
-  const page before = in.audit();
+  backup made;
+  made.version = in.audit().version;
+  made.promised = in.check.now().newest;
+  if (in.member_ids == in.voter_ids) made.voters = addresses_of(in, in.voter_ids);
   const bool is_cut = in.random.chance(0.5);
   if (is_cut) cut_console(in);
-  const auto copy = [](office_client& by) { return without_result(by.untyped().back_up(backup_directory, 5s)); };
-  in.insist("no backup is made", [&] { return in.command(copy); });
-  in.backups.push_back({in.console.copy_of(backup_directory), before.newest, before.version});
+  made.files = life::take_backup(in);
+  in.backups.push_back(std::move(made));
   in.run.tell("  backup " + std::to_string(in.backups.size()) + " is made");
   if (is_cut) in.pass(1s);
 }
 
-/// Ends the old group, and keeps the clients away from the machines until reopen(). Beside the `heir`, at most one
-/// machine keeps its data, and none that could serve alone.
-inline void close_site(site& in, const machine& heir) {
+/// Ends the old group, and keeps the clients away from the machines until admit_clients().
+inline void close_site(site& in) {
   const site::machines all = in.those([](const machine&) { return true; });
   in.run.tell("  all machines stop");
   for (machine* each : all) each->kill();
-  in.run.calm();
-  const machine* const forgotten = in.voter_ids.size() > 1 ? in.voters().front() : nullptr;
+  in.calm();
   sim::network& net = in.run.in().net();
   for (machine* each : all) {
-    if (each != &heir && each != forgotten) in.wipe(*each);
     for (sim::node* client : in.users.hosts()) (void)net.reset(*client, each->host);
   }
   in.pass(100ms);
   for (sim::node* client : in.users.hosts()) net.isolate(*client);
-  if (in.random.chance(0.3)) pass_long_time(in, up_to(in.random, 5h));
-  in.console.erase(backup_directory);
+  if (in.random.chance(0.3)) in.pass_long_time(up_to(in.random, 5h));
   in.last_image.reset();
+  in.made.begin_era();
+}
+
+/// Checks the new group's data. Then the clients come back one by one, some of them late.
+inline void admit_clients(site& in, const applied_write* promised) {
+  in.check.refound(promised, in.fetch());
+  for (sim::node* client : shuffled(in.random, in.users.hosts())) {
+    const duration delay = in.random.chance(0.25) ? up_to(in.random, 15s) : 0s;
+    in.clients_back_at = std::max(in.clients_back_at, in.now() + delay);
+    in.run.in().at(in.now() + delay, [client] { client->in().net().rejoin(*client); });
+    in.dawdle(1500ms);
+  }
+}
+
+/// Beside the `heir`, at most one machine keeps its data, and none that could serve alone.
+inline void close_site_for(site& in, const machine& heir) {
+  close_site(in);
+  const machine* const forgotten = in.voter_ids.size() > 1 ? in.voters().front() : nullptr;
+  for (machine* each : in.those([&](const machine& it) { return &it != &heir && &it != forgotten; })) in.wipe(*each);
   in.member_ids = in.voter_ids = {heir.id};
 }
 
-/// Starts the new group, and checks its data. Then the clients come back, one by one.
-inline void reopen(site& in, machine& heir, const std::vector<entry>& promised) {
+inline void reopen(site& in, machine& heir, const applied_write* promised) {
   heir.code = in.current;
-  heir.founders.clear();
+  heir.listed.clear();
   heir.past.is_used = true;
   for (machine* each : in.members()) {
     if (each != &heir) in.wipe(*each);
   }
   for (machine* each : in.members()) in.start(*each);
-  in.check.refound(promised, in.fetch().newest);
-  in.check.excuse_pause();
-  for (sim::node* client : shuffled(in.random, in.users.hosts())) {
-    in.run.in().net().rejoin(*client);
-    in.dawdle(1500ms);
-  }
+  admit_clients(in, promised);
   if (in.member_ids.size() > 1 || in.random.chance(0.3)) return;
   site::machines others;
   for (node_id id = 1; others.size() < 2; ++id) {
@@ -92,7 +102,7 @@ inline raft::recovery_options founding(site& in, const machine& heir) {
   options.id = heir.id;
   options.directory = data_directory;
   options.log = in.with.node.log;
-  for (const node_id id : in.member_ids) options.members[id] = in.at(id).where();
+  options.members = addresses_of(in, in.member_ids);
   return options;
 }
 
@@ -115,37 +125,49 @@ inline void restore(site& in) {
   const std::size_t number = in.random.below(in.backups.size());
   const backup& chosen = in.backups[number];
   machine& heir = in.random.chance(0.7) ? *in.members().front() : spare_machine(in);
-  close_site(in, heir);
+  close_site_for(in, heir);
   in.current.oldest = std::min(in.current.oldest, chosen.version);
   const database old = heir.stored;
-  in.wipe(heir);
-  heir.put(backup_directory, chosen.files);
   in.tell(heir, "restores backup " + std::to_string(number + 1));
-  const raft::recovery_options options = founding(in, heir);
-  const auto tool = [&](sim::env& on) { return without_result(raft::restore_group(on, backup_directory, options)); };
-  const duration crash_after = draw_interruption(in);
-  const std::string error = heir.run_tool(tool, crash_after);
-  const bool was_complete = crash_after != 0s && error.find("has data already") != std::string::npos;
-  if (!error.empty() && !was_complete) fail("restore_group() fails: " + error);
+  life::restore_backup(in, heir, chosen.files, founding(in, heir), draw_interruption(in));
   if (in.with.is_on_disk && in.slips("old database")) start_beside(in, heir, old);
   reopen(in, heir, chosen.promised);
+}
+
+inline void restore_on_each_voter(site& in) {
+  const auto fits = [&in](const backup& it) {
+    return it.voters == addresses_of(in, in.member_ids) &&
+           (!it.was_restored_by_all || in.open == open_fault::repeated_restore);
+  };
+  if (std::none_of(in.backups.begin(), in.backups.end(), fits)) back_up(in);
+  backup& chosen = *std::find_if(in.backups.begin(), in.backups.end(), fits);
+  chosen.was_restored_by_all = true;
+  in.dawdle(5s);
+  close_site(in);
+  in.current.oldest = std::min(in.current.oldest, chosen.version);
+  raft::recovery_options options;
+  options.log = in.with.node.log;
+  for (machine* each : in.outsiders()) in.wipe(*each);
+  for (machine* each : in.members()) life::restore_backup(in, *each, chosen.files, options, draw_interruption(in));
+  for (machine* each : in.members()) in.start(*each);
+  admit_clients(in, chosen.promised);
 }
 
 /// Recovery may refuse a flipped bit. The operator then has an intact copy of that file.
 inline void run_recovery(site& in, machine& heir) {
   const raft::recovery_options options = founding(in, heir);
-  const auto tool = [&](sim::env& on) { return without_result(raft::recover_group(on, options)); };
+  const auto tool = [&](sim::env& on) { return life::without_result(raft::recover_group(on, options)); };
   const bool flips = in.random.chance(0.6) && !heir.past.has_old_watermark;  // or it could pass for a torn tail
   const std::optional<spot> flipped = flips ? draw_spot(in, heir, true) : std::nullopt;
   if (flipped) {
     in.run.cover("damage");
     in.tell(heir, "has a flipped bit in " + flipped->text());
     heir.host.storage.flip_bit(flipped->path, flipped->offset);
-    const file_copies before = heir.copy_of(flipped->path);
+    const file_copies before = life::copy_of(heir.host, flipped->path);
     const std::string refusal = heir.run_tool(tool);
     if (refusal.empty()) return;
     in.tell(heir, "refuses, and gets the intact file: " + refusal);
-    if (heir.copy_of(flipped->path) != before) fail("a refused recovery has changed " + flipped->path);
+    if (life::copy_of(heir.host, flipped->path) != before) fail("a refused recovery has changed " + flipped->path);
     heir.host.storage.flip_bit(flipped->path, flipped->offset);
   }
   for (int runs = in.slips("repeat") ? 2 : 1; runs != 0; --runs) {
@@ -160,17 +182,13 @@ inline bool can_survive(const site& in, const machine& it) {
 
 inline void recover(site& in) {
   machine& heir = *in.those([&in](const machine& it) { return can_survive(in, it); }).front();
-  std::vector<entry> promised = heir.state().read({UINT64_MAX}).newest;
   in.dawdle(3s);
-  if (heir.is_up()) {
-    const page later = heir.state().read({UINT64_MAX});
-    if (later.newest.size() > promised.size()) promised = later.newest;
-  }
-  for (const entry& each : promised) in.check.saw(each, heir.host.name);
   in.tell(heir, "is killed, and will be the only survivor");
   heir.kill();
   in.dawdle(3s);
-  close_site(in, heir);
+  const applied_write* promised = in.check.now().newest;
+  while (promised && !heir.durable.has(promised->at)) promised = promised->parent;
+  close_site_for(in, heir);
   if (in.random.chance(0.3)) {
     while (in.member_ids.size() < 3) in.member_ids.insert(in.outsiders().front()->id);
     in.voter_ids = in.member_ids;

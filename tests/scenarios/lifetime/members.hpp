@@ -1,4 +1,4 @@
-// The procedures of `lifetime` that change the members, their disks or addresses. See docs/raft-operations.md.
+// The procedures of `lifetime` that change Raft's members, their disks or addresses. See docs/raft-operations.md.
 #pragma once
 
 #include "site.hpp"
@@ -9,7 +9,7 @@ namespace lockstep::scenarios::lifetime_scenario {
 
 /// An empty node with a list of founders can learn of the group only from a member at a listed address.
 inline bool would_meet_group(site& in, const machine& empty) {
-  const auto is_listed = [&in](const machine& it) { return in.founders.contains(it.id) && !it.has_moved; };
+  const auto is_listed = [&in](const machine& it) { return in.founders.contains(it.id) && !it.has_moved(); };
   return is_listed(empty) && std::any_of(in.voter_ids.begin(), in.voter_ids.end(), [&](node_id id) {
            return id != empty.id && is_listed(in.at(id)) && in.at(id).is_up() && in.at(id).status().applied != 0;
          });
@@ -19,9 +19,9 @@ inline void start_empty(site& in, const site::machines& all) {
   for (machine* each : all) in.wipe(*each);
   const auto would_meet = [&in](const machine* it) { return would_meet_group(in, *it); };
   const bool has_old_options = std::any_of(all.begin(), all.end(), would_meet) && in.slips("old options");
-  if (has_old_options) in.run.calm();
+  if (has_old_options) in.calm();
   for (machine* each : all) {
-    if (has_old_options && would_meet(each)) each->founders = in.founders;
+    if (has_old_options && would_meet(each)) each->listed = in.founders;
     in.start(*each);
   }
   if (has_old_options) in.pass(2s);
@@ -65,7 +65,7 @@ inline bool admit(site& in, machine& it, bool may_stop) {
   if (may_stop && in.random.chance(0.5) && in.slips("halfway")) return false;
   in.dawdle(1s);
   in.promote(it);
-  if (in.random.chance(0.3)) in.transfer(it);
+  if (in.random.chance(0.3)) (void)in.transfer(it);
   return true;
 }
 
@@ -140,7 +140,7 @@ inline void require_lasting_removal(site& in, machine& it) {
     return it.is_up() && it.status().removed && it.status().core.members.is_member(it.id);
   };
   if (!was_told()) return;
-  in.run.calm();
+  in.calm();
   if (in.run.in().run_until(std::not_fn(was_told), 5s)) return;  // no disk is slower than that
   in.restart(it);
   if (in.run.in().run_until([&it] { return it.is_up(); }, 1s) && !it.status().removed)
@@ -159,7 +159,7 @@ inline void move_one(site& in) {
   machine& it = *in.members().front();
   in.last_image.reset();
   in.stop(it);
-  it.has_moved = !it.has_moved;
+  it.where = address_of(it.id, !it.has_moved());
   in.start(it);
   if (in.random.chance(0.5)) in.add(it);  // otherwise the member announces its address
   in.await_health();
@@ -170,8 +170,8 @@ inline void move_all(site& in) {
   in.last_image.reset();
   for (machine* each : in.members()) {
     in.stop(*each);
-    each->has_moved = !each->has_moved;
-    moved[each->id] = each->where();
+    each->where = address_of(each->id, !each->has_moved());
+    moved[each->id] = each->where;
   }
   for (machine* each : in.members()) {
     const auto move = [&moved](sim::env& on) { return raft::move_members(on, data_directory, moved); };
@@ -179,17 +179,6 @@ inline void move_all(site& in) {
   }
   for (machine* each : in.members()) in.start(*each);
   in.await_health();
-}
-
-inline void transfer_leadership(site& in) {
-  const site::machines all = in.voters();
-  const duration stall = in.random.chance(0.3) ? up_to(in.random, 1s) : 0s;
-  if (stall != 0s) {
-    in.tell(*all.back(), "waits " + in_words(stall) + " for its disk");
-    all.back()->host.disk_time.stalled_until = in.run.in().elapsed() + stall;
-  }
-  in.transfer(*all.front());
-  in.pass(stall);
 }
 
 }  // namespace lockstep::scenarios::lifetime_scenario

@@ -1,5 +1,4 @@
-// What happens to the group of `lifetime` without an order: damage, a rolled-back machine, a divergence, and long times
-// without work or without power.
+// What happens to the group of `lifetime` without an order: damage, a divergence, and long times without work.
 #pragma once
 
 #include "site.hpp"
@@ -30,33 +29,35 @@ inline std::optional<spot> draw_spot(site& in, const machine& on, bool only_data
 /// The last byte that the log has written.
 inline spot end_of_log(const machine& on) {
   spot end;
-  for (const auto& [path, bytes] : on.copy_of(data_directory)) {
+  for (const auto& [path, bytes] : on.copy()) {
     if (path.ends_with(".seg")) end = {path, as_text(bytes).find_last_not_of('\0')};
   }
   return end;
 }
 
 /// Reads of the spot fail until it is written, or its file is gone.
-inline void spoil_sector(sim::disk& disk, const spot& bad) {
-  disk.on_operation([&disk, bad, is_mended = false](const sim::op& it) mutable {
+inline void spoil_sector(machine& on, const spot& bad) {
+  on.bad_sector = [&disk = on.host.storage, bad, is_mended = false](const sim::op& it) mutable {
     using enum sim::op_kind;
     if (is_mended || (it.path != bad.path && it.to != bad.path)) return;
     const bool touches = it.offset <= bad.offset && bad.offset - it.offset < it.length;
     is_mended = it.kind == remove || it.kind == rename || it.kind == create || (it.kind == pwrite && touches) ||
                 (it.kind == truncate && it.length <= bad.offset);
     if (touches && (it.kind == pread || it.kind == map)) disk.fail_operation(0);
-  });
+  };
 }
 
 inline void damage_file(site& in, machine& it, const spot& at) {
   sim::disk& disk = it.host.storage;
+  in.will_change_disk(it);
   const std::uint64_t kind = in.random.below(it.is_on() ? 2 : 5);
   if (kind == 0 && holds_data(at.path)) {
     in.tell(it, "cannot read " + at.text());
-    return spoil_sector(disk, at);
+    return spoil_sector(it, at);
   }
   if (kind <= 1) {
     in.tell(it, "has a flipped bit in " + at.text());
+    it.past.hides_damage = true;
     return disk.flip_bit(at.path, at.offset);
   }
   if (kind == 2) {
@@ -76,6 +77,7 @@ inline void lose_refill_file(site& in, machine& it) {
   if (!it.host.storage.exists(path)) return;
   in.stop(it);
   in.tell(it, "loses " + path);
+  in.will_change_disk(it);
   it.erase(path);
   in.start(it);
 }
@@ -155,7 +157,7 @@ inline void damage(site& in) {
 
 /// A voter has missed writes. It needs them from the damaged one, or could form a majority with it.
 inline void damage_beside_laggard(site& in) {
-  in.run.calm();
+  in.calm();
   const site::machines all = in.voters();
   machine& it = draw_victim(in, all);
   machine& laggard = *all.back();
@@ -168,14 +170,14 @@ inline void damage_beside_laggard(site& in) {
   }
   const spot needed = end_of_log(it);
   in.restart(it);  // so that it has no record in memory
-  in.insist(it.host.name + " does not start", [&it] { return it.is_up() ? "" : "it is down: " + it.last_stop; });
-  in.transfer(it);
+  in.insist(it.host.name + " does not start", [&it] { return it.is_up() ? "" : "it is down: " + it.last_trouble; });
+  (void)in.transfer(it);
   const index_t missed = it.is_up() ? it.status().applied : 0;
   if (in.random.chance(0.5)) {
     damage_any_file(in, it);
   } else {
     in.tell(it, "cannot read " + needed.text());
-    spoil_sector(it.host.storage, needed);
+    spoil_sector(it, needed);
   }
   in.start(laggard);
   const auto has_caught_up = [&] { return laggard.is_up() && laggard.status().applied >= missed; };
@@ -205,6 +207,7 @@ inline void lose_tails(site& in) {
                                                 log_format::segment_header_bytes)};
     in.tell(*each, "has zeros from " + from.text());
     std::fill(bytes.begin() + static_cast<std::ptrdiff_t>(from.offset), bytes.end(), std::byte{0});
+    in.will_change_disk(*each);
     each->host.storage.replace(last, bytes);
     each->past.is_damaged = true;
   }
@@ -212,90 +215,26 @@ inline void lose_tails(site& in) {
   in.await_health();
 }
 
-inline void take_image(site& in) {
-  const machine& it = *in.members().front();
-  in.tell(it, "is copied");
-  in.last_image = image{it.id, it.copy_of(data_directory), it.stored};
-}
-
-/// The node has forgotten acknowledgements, and cannot know that. So no fault may happen until it has caught up.
-inline void start_older_copy(site& in) {
-  if (!in.last_image) take_image(in);
-  const image old = *in.last_image;
-  in.dawdle(5s);
-  in.secure();
-  machine& it = in.at(old.of);
-  in.stop(it);
-  in.pass(3 * in.with.node.core.election_timeout);
-  in.tell(it, "is set back to its copy");
-  it.put(data_directory, old.files);
-  it.stored = old.stored;
-  it.past.sealed_version = 0;
-  in.start(it);
-  in.await_health();
-  take_image(in);
-}
-
 /// No fault may happen meanwhile, or the member could pass its state on before it is found out.
 inline void diverge(site& in) {
-  in.run.calm();
+  in.calm();
   machine& it = *in.voters().front();
-  if (it.status().core.leader == it.id) return;
+  if (it.leads()) return;
   in.tell(it, "diverges");
   it.state().drift();
   it.past.may_refuse = true;
   in.users.may_write = true;
   in.insist("a divergence is not found", [&it] { return it.past.has_refused ? "" : "the member still runs"; });
-  if (in.run.in().run_until([&it] { return it.is_up(); }, 1s))
+  if (in.kind == engine::raft && in.run.in().run_until([&it] { return it.is_up(); }, 1s))
     fail(it.host.name + " starts again after its divergence");
   in.await_health();
-}
-
-/// The clients are suspended meanwhile, which saves simulating their retries.
-inline void pass_long_time(site& in, duration time) {
-  in.run.tell("  " + std::to_string(time / 1s) + " s pass");
-  for (sim::node* each : in.users.hosts()) each->pause();
-  in.pass(time);
-  for (sim::node* each : in.users.hosts()) each->resume();
 }
 
 inline void idle(site& in) {
   in.users.may_write = false;
   in.pass(10s + up_to(in.random, 30s));
-  if (in.with.node.core.quiesce_after != 0s && in.random.chance(0.03)) pass_long_time(in, up_to(in.random, 2h));
-}
-
-/// The outages of two racks overlap. Afterwards the operator may move the leadership to the second one.
-inline void lose_racks_in_turn(site& in) {
-  site::machines first = in.members();
-  const auto follows = [](const machine* it) { return !it->is_up() || it->status().core.leader != it->id; };
-  if (in.random.chance(0.5)) std::stable_partition(first.begin(), first.end(), follows);
-  const auto split = first.end() - static_cast<std::ptrdiff_t>(in.random.between(1, first.size() / 2));
-  const site::machines second(split, first.end());
-  first.erase(split, first.end());
-  for (machine* each : first) in.stop(*each);
-  if (in.random.chance(0.7)) in.users.may_write = true;
-  in.dawdle(2s);
-  for (machine* each : second) in.stop(*each);
-  for (machine* each : first) in.start(*each);
-  in.dawdle(8s);
-  for (machine* each : second) in.start(*each);
-  in.dawdle(2s);
-  if (in.random.chance(0.5)) in.transfer(*second.back());
-}
-
-inline void stop_everything(site& in) {
-  const site::machines running = in.those([](const machine& it) { return it.is_on(); });
-  for (machine* each : running) {
-    if (in.random.chance(0.3)) in.users.may_write = true;
-    in.dawdle(1s);
-    in.stop(*each);
-  }
-  pass_long_time(in, up_to(in.random, in.random.chance(0.5) ? 5s : 5h));
-  for (machine* each : shuffled(in.random, running)) {
-    in.start(*each);
-    in.dawdle(4s);
-  }
+  if (in.kind == engine::raft && in.with.node.core.quiesce_after != 0s && in.random.chance(0.03))
+    in.pass_long_time(up_to(in.random, 2h));
 }
 
 }  // namespace lockstep::scenarios::lifetime_scenario

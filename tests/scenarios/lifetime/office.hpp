@@ -5,13 +5,19 @@
 
 #include "lockstep/base/checksum.hpp"
 #include "lockstep/raft/service.hpp"
+#include "lockstep/sim/detail/life/steps.hpp"
 
+#include <functional>
 #include <map>
 #include <optional>
 #include <string>
 #include <vector>
 
 namespace lockstep::scenarios::lifetime_scenario {
+
+namespace life = sim::detail::life;
+using life::address_list, life::blow, life::engine, life::fail, life::file_copies, life::in_words, life::rule,
+    life::shuffled, life::up_to;
 
 /// The only write. Its answer, and the change that it publishes, is its entry.
 struct enter {
@@ -30,6 +36,10 @@ struct entry {
   unsigned version = 0;
   raft::log_time time{};
   bool has_lock = false;
+  index_t index = 0;
+  raft::session_id session = 0;
+  std::uint64_t before = 0;  ///< the chain of the previous entry
+  std::uint64_t chain = 0;   ///< names this entry and all before it
   friend bool operator==(const entry&, const entry&) = default;
 };
 
@@ -40,6 +50,8 @@ struct page {
   std::vector<entry> newest;
   std::map<std::uint64_t, raft::log_time> alarms;  ///< those that have not rung, by the ids of their writes
   unsigned version = 0;
+  node_id served_by = 0;
+  std::uint64_t reign = 0;  ///< the number of that member's newest reign, if it has had one
 };
 
 /// A program that an operator installs.
@@ -65,7 +77,6 @@ struct books {
   std::vector<entry> journal;
   std::uint64_t total = 0;
   unsigned version = 0;
-  index_t upgraded_at = 0;
   std::map<std::uint64_t, raft::log_time> locked_until;
   std::map<std::uint64_t, raft::log_time> alarms;
   bool has_drifted = false;  ///< no answer shows it
@@ -81,14 +92,28 @@ struct database {
   content durable;
 };
 
+/// Lets the scenario watch a member's state.
+class clerk {
+ public:
+  virtual void has_applied(const entry& made, const raft::context& now) = 0;
+  /// The state was replaced. @param newest  its last entry, if any.
+  virtual void has_restored(const entry* newest) = 0;
+  virtual void has_upgraded() = 0;
+  virtual void has_ended(raft::session_id gone) = 0;
+  virtual void sign(page& answer) const = 0;
+
+ protected:
+  ~clerk() = default;
+};
+
 class office {
  public:
   using change = entry;
 
   /// @param disk  null for a state in memory.
   /// @param sealed  the member has had a snapshot of this version.
-  office(sim::env& on, build code, database* disk, unsigned sealed)
-      : env_(on), code_(code), disk_(disk), sealed_(sealed) {
+  office(sim::env& on, clerk& watched_by, build code, database* disk, unsigned sealed)
+      : env_(on), clerk_(watched_by), code_(code), disk_(disk), sealed_(sealed) {
     if (disk_) all_ = disk_->committed.all;
   }
 
@@ -100,29 +125,32 @@ class office {
     const bool gets_lock = it.lease != 0s && until <= now.time;
     if (gets_lock) until = now.time + it.lease;
     if (it.alarm != 0s) all_.alarms[it.id] = now.time + it.alarm;
-    const entry made{all_.journal.size() + 1, it.id, amount_of(it), all_.total, now.version, now.time, gets_lock};
+    entry made{all_.journal.size() + 1, it.id, amount_of(it), all_.total, now.version, now.time, gets_lock};
+    made.index = now.at.index;
+    made.session = now.session;
+    made.before = all_.journal.empty() ? 0 : all_.journal.back().chain;
+    made.chain = xxh3_64(value_bytes(std::tuple(made.before, made.id, made.index, made.time)).view());
     all_.journal.push_back(made);
+    clerk_.has_applied(made, now);
     out.publish(made);
     return made;
   }
 
-  std::function<void(raft::session_id)> on_session_end;
-  void session_ended(raft::session_id gone, const raft::context&) const {
-    if (on_session_end) on_session_end(gone);
-  }
+  void session_ended(raft::session_id gone, const raft::context&) const { clerk_.has_ended(gone); }
 
   [[nodiscard]] page read(const look& it) const {
     const auto count = static_cast<std::ptrdiff_t>(std::min<std::uint64_t>(it.most, all_.journal.size()));
-    return {{all_.journal.end() - count, all_.journal.end()}, all_.alarms, all_.version};
+    page answer{{all_.journal.end() - count, all_.journal.end()}, all_.alarms, all_.version};
+    clerk_.sign(answer);
+    return answer;
   }
 
   void upgraded(unsigned from, const raft::context& now) {
     if (from < sealed_) throw std::logic_error("this member replays an upgrade that its snapshot had covered");
     all_.total = migrated(all_.total, from, code_.is_guarded ? now.version : code_.version);
     all_.version = now.version;
-    all_.upgraded_at = now.at.index;
+    clerk_.has_upgraded();
   }
-  [[nodiscard]] index_t last_upgrade() const { return all_.upgraded_at; }
 
   [[nodiscard]] std::optional<raft::log_time> next_deadline() const {
     std::optional<raft::log_time> first;
@@ -133,8 +161,12 @@ class office {
     std::erase_if(all_.alarms, [&now](const auto& each) { return each.second <= now.time; });
   }
 
-  awaitable<void> snapshot(raft::snapshot_sink& to) const { return raft::write_snapshot(to, all_); }
-  awaitable<void> restore(raft::snapshot_source& from) { all_ = co_await raft::read_snapshot<books>(from); }
+  duration snapshot_time{};
+  awaitable<void> snapshot(raft::snapshot_sink& to) const { return write_slowly(raft::write_snapshot(to, all_)); }
+  awaitable<void> restore(raft::snapshot_source& from) {
+    all_ = co_await raft::read_snapshot<books>(from);
+    clerk_.has_restored(all_.journal.empty() ? nullptr : &all_.journal.back());
+  }
 
   [[nodiscard]] std::optional<std::string> stored() const {
     return disk_ ? std::optional(disk_->committed.mark) : std::nullopt;
@@ -154,7 +186,13 @@ class office {
   void drift() { all_.has_drifted = true; }
 
  private:
+  awaitable<void> write_slowly(awaitable<void> writing) const {
+    if (snapshot_time != 0s) co_await sleep_for(env_, snapshot_time);
+    co_await std::move(writing);
+  }
+
   sim::env& env_;
+  clerk& clerk_;
   build code_;
   database* disk_;
   unsigned sealed_;
@@ -167,10 +205,8 @@ struct office_in : office {
   static constexpr unsigned version = Version;
   static constexpr unsigned oldest_version = Oldest;
 };
-template <unsigned Version, unsigned Oldest = 0>
-using release = raft::service<office_in<Version, Oldest>, enter, look>;
 
-/// The clients are never upgraded.
-using office_client = release<0>::client<sim::env>;
+/// The clients are never upgraded, and do not know the engine.
+using office_client = raft::service<office_in<0, 0>, enter, look>::client<sim::env>;
 
 }  // namespace lockstep::scenarios::lifetime_scenario

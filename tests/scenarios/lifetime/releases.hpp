@@ -5,17 +5,18 @@
 
 namespace lockstep::scenarios::lifetime_scenario {
 
-/// A full disk may have put one off.
+/// A full disk may have put one off. Outside Raft the log before it must be gone too.
 inline void await_upgrade_snapshots(site& in) {
   for (machine* each : in.members()) {
     in.insist(each->host.name + " has no snapshot of the last upgrade", [&]() -> std::string {
-      if (!each->is_up()) return each->last_stop + " (it is down)";
+      if (!each->is_up()) return each->last_trouble + " (it is down)";
       if (each->state().read(look()).version < in.agreed) return "it has not applied it";
-      const index_t newest = each->status().snapshot;
-      return newest >= each->state().last_upgrade() ? "" : "it has one of record " + std::to_string(newest);
+      const index_t newest = in.kind == engine::raft ? each->status().snapshot : each->member().log().base().index;
+      if (newest != 0 && each->past.restored_version == in.agreed) return {};  // it has restarted since
+      return newest >= in.upgrades[in.agreed] ? "" : "it has one of record " + std::to_string(newest);
     });
     each->past.sealed_version = in.agreed;
-    each->past.sealed_at = in.run.in().elapsed();
+    each->past.sealed_at = in.now();
   }
 }
 
@@ -38,13 +39,6 @@ inline void install(site& in, const site::machines& on, build code) {
     in.dawdle(1s);
     in.start(*each);
     if (each == on.back() && in.random.chance(0.15)) fill_disk_briefly(in, *in.members().front());
-    in.await_health();
-  }
-}
-
-inline void restart_in_turn(site& in) {
-  for (machine* each : in.members()) {
-    in.restart(*each);
     in.await_health();
   }
 }
@@ -82,16 +76,15 @@ inline void upgrade_and_roll_back(site& in) {
 
 inline void take_snapshots(site& in) {
   in.await_health();
+  const index_t wanted = in.leader()->view().applied;
   for (machine* each : in.members()) {
-    index_t wanted = 0;
+    const auto is_taken = std::make_shared<bool>();
     in.insist(each->host.name + " takes no snapshot", [&]() -> std::string {
-      if (!each->is_up()) return each->last_stop + " (it is down)";
-      const raft::node_status now = each->status();
-      if (!now.not_ready.empty()) return now.not_ready;
-      if (wanted == 0) wanted = now.core.commit;
-      if (now.snapshot >= wanted) return {};
-      each->request_snapshot();
-      return "it has one of record " + std::to_string(now.snapshot);
+      if (*is_taken) return {};
+      if (!each->is_up()) return each->last_trouble + " (it is down)";
+      const replicated::member_view now = each->view();
+      if (now.not_ready.empty() && now.applied >= wanted) each->request_snapshot([is_taken] { *is_taken = true; });
+      return now.not_ready.empty() ? "it is ready" : now.not_ready;
     });
   }
 }
@@ -99,6 +92,7 @@ inline void take_snapshots(site& in) {
 inline void remove_old_code(site& in) {
   if (in.current.oldest == in.current.version) ++in.current.version;
   finish_upgrade(in);
+  if (in.kind != engine::raft) await_upgrade_snapshots(in);
   take_snapshots(in);
   in.current.oldest = in.current.version;
   install(in, in.members(), in.current);

@@ -1,17 +1,17 @@
-// The site of `lifetime`: the machines and the clients, what the operator knows of them, and the single commands that
-// procedures are made of. The operator runs outside the simulated nodes: a command returns when it is done.
+// The site of `lifetime`: the library's site, with the office's machines, clients and checks.
 #pragma once
 
 #include "clients.hpp"
-
-#include <set>
+#include "promises.hpp"
 
 namespace lockstep::scenarios::lifetime_scenario {
 
 struct backup {
   file_copies files;
-  std::vector<entry> promised;  ///< what was seen before it began
-  unsigned version = 0;         ///< the group had at least this one
+  const applied_write* promised = nullptr;  ///< what was seen before it began
+  unsigned version = 0;                     ///< the group had at least this one
+  address_list voters;                      ///< empty if there was a learner too
+  bool was_restored_by_all = false;
 };
 
 /// A member's directory and database, as a snapshot of a virtual machine keeps them.
@@ -19,22 +19,23 @@ struct image {
   node_id of = 0;
   file_copies files;
   database stored;
+  position last;
 };
 
-class site {
+class site final : public life::site {
  public:
   using machines = std::vector<machine*>;
 
   site(sim::simulation& of, settings drawn)
-      : run(of),
-        random(of.random("operator")),
+      : life::site(of, drawn.kind, cluster_name),
         with(std::move(drawn)),
-        check(of.in()),
-        users(of, check),
-        console(of, with, 0, "console") {
+        open(open_fault_of(of.seed())),
+        check(of, kind, known),
+        made(*this, all_, known, check),
+        users(of, check, known, kind) {
+    observe_members();
     for (node_id id = 1; id <= machine_count; ++id) {
-      all_.emplace_back(run, with, id, "n" + std::to_string(id)).on_opened = [this] { note_outage(); };
-      all_.back().on_session_end = [this](raft::session_id gone) { users.note_end_of(gone); };
+      adopt(all_.emplace_back(run, with, observer_, id));
       users.hide(all_.back().host);
     }
     run.on_end = [this](sim::node& ended) { judge_stop(ended); };
@@ -44,52 +45,46 @@ class site {
     };
   }
 
-  sim::simulation& run;
-  sim::random_stream random;
   const settings with;
+  const open_fault open;
+  lineage known;
   checker check;
+  promises made;
   clients users;
-  machine console;
 
-  std::set<node_id> member_ids;
-  std::set<node_id> voter_ids;
-  address_list founders;  ///< of the first group; old configuration files still have them
-  build current;          ///< what new machines get
-  unsigned agreed = 0;    ///< the group has at least this version
+  address_list founders;                 ///< under Raft of the first group; old configuration files still have them
+  build current;                         ///< what new machines get
+  unsigned agreed = 0;                   ///< the group has at least this version
+  std::map<unsigned, index_t> upgrades;  ///< the record of each version
   std::vector<backup> backups;
-  std::optional<image> last_image;  ///< dropped when the members or the build change
+  std::optional<image> last_image;  ///< dropped when the members, the build or the options change
   machine* suspect = nullptr;       ///< may have damage that it has not noticed
+  bool has_lost_disk = false;       ///< since the group was last seen healthy
+  bool has_lowered = false;         ///< min_followers
   double carelessness = 0;          ///< the chance of each slip
   duration lasting_sync{};          ///< what each sync takes in addition, without a fault
+  duration clients_back_at{};       ///< after a restore
   bool is_disturbed = false;        ///< faults were planned for this procedure
 
-  // --- machines
+  [[nodiscard]] std::vector<sim::node*> client_hosts() const override { return users.hosts(); }
+
+  // --- machines, by their own type
 
   machine& at(node_id id) { return all_.at(id - 1); }
   machines those(const std::function<bool(const machine&)>& fits) {
-    machines found;
-    for (machine& each : all_) {
-      if (fits(each)) found.push_back(&each);
-    }
-    return shuffled(random, found);
+    return own(life::site::those([&](const life::machine& it) { return fits(at(it.id)); }));
   }
-  machines members() {
-    return those([this](const machine& it) { return member_ids.contains(it.id); });
-  }
-  machines voters() {
-    return those([this](const machine& it) { return voter_ids.contains(it.id); });
-  }
-  machines outsiders() {
-    return those([this](const machine& it) { return !member_ids.contains(it.id); });
-  }
+  machines members() { return own(life::site::members()); }
+  machines voters() { return own(life::site::voters()); }
+  machines outsiders() { return own(life::site::outsiders()); }
   /// Those that were removed, or belong to the group before a restore.
   machines forgotten() {
     return those([this](const machine& it) { return it.past.is_used && !member_ids.contains(it.id); });
   }
+  machine& any_or_leader() { return leader() && random.chance(0.5) ? at(leader()->id) : *members().front(); }
   /// Whether the other voters are a majority.
   [[nodiscard]] bool can_spare(const machine& it) const { return voter_ids.size() >= 3 || !voter_ids.contains(it.id); }
 
-  void tell(const machine& it, const std::string& text) { run.tell("  " + it.host.name + " " + text); }
   /// Draws whether the operator makes this slip now.
   bool slips(const std::string& name) {
     if (!random.chance(carelessness)) return false;
@@ -98,89 +93,53 @@ class site {
     return true;
   }
 
-  void start(machine& it) {
-    tell(it, std::string(it.past.is_used ? "starts" : "starts empty") + " at " + it.where() + ", version " +
-                 std::to_string(it.code.version) + (it.code.oldest != 0 ? " without old code" : "") +
-                 (it.founders.empty() ? "" : ", with the list of founders"));
+  /// Outside Raft the member gets the operator's present options.
+  void start(life::machine& any) override {
+    machine& it = at(any.id);
+    if (kind != engine::raft) {
+      it.its_rule = wanted;
+      it.lowers_min_followers = has_lowered;
+      it.listed = founders;
+    }
+    start_as_it_is(it);
+  }
+  void start_as_it_is(machine& it) {
+    tell(it, std::string(it.past.is_used ? "starts" : "starts empty") + " at " + it.where + ", version " +
+                 std::to_string(it.code.version) + (it.code.oldest != 0 ? " without old code" : "") + options_of(it));
+    it.past.is_used = true;
     it.start();
   }
-  void stop(machine& it) {
-    if (!it.is_on()) return;
-    constexpr const char* ways[] = {"is shut down", "is killed", "loses power", "loses power while it shuts down"};
-    const std::uint64_t how = random.below(std::size(ways));
-    tell(it, ways[how]);
-    if (how == 0) it.shut_down(5s);
-    if (how == 3) it.shut_down(up_to(random, 6ms));
-    if (how <= 1) return it.kill();
-    it.cut_power(random());
-    if (how == 3) lose_packets_in_flight(it);
-  }
-  void restart(machine& it) {
-    stop(it);
-    dawdle(1s);
-    start(it);
-  }
-  void wipe(machine& it) {
+  void wipe(life::machine& any) override {
+    machine& it = at(any.id);
     if (it.past.is_used) tell(it, "gets an empty disk");
+    will_change_disk(it);
     it.wipe();
     it.code = current;
     if (suspect == &it) suspect = nullptr;
   }
-
-  // --- time
+  /// @param cannot_know  see promises::will_change_disk().
+  void will_change_disk(machine& it, bool cannot_know = false) {
+    made.will_change_disk(it, cannot_know);
+    has_lost_disk = may_need_promotion = true;
+  }
 
   void set_sync_time(duration extra) {
     for (machine& each : all_) each.host.disk_time.least = sim::disk_timing().least + extra;
   }
-  void pass(duration time) { run.in().run_for(time); }
-  void dawdle(duration most) { pass(up_to(random, random.chance(0.3) ? most / 50 : most)); }
-
-  /// Repeats `attempt` until it returns no objection. No fault lasts nearly as long as the operator's patience.
-  void insist(const std::string& what, const std::function<std::string()>& attempt) {
-    const duration end = run.in().elapsed() + 90s;
-    for (duration pause = 50ms;; pause = std::min<duration>(2 * pause, 500ms)) {
-      const std::string objection = attempt();
-      if (objection.empty()) return;
-      if (run.in().elapsed() > end) give_up(what, objection);
-      pass(pause);
-    }
+  void calm() override {
+    life::site::calm();
+    set_sync_time(lasting_sync);
   }
 
-  // --- commands, each by a new client as with lockstep-ctl
+  // --- commands
 
-  /// @return the error; empty: none.
-  std::string command(const std::function<awaitable<void>(office_client&)>& work) {
-    raft::client_options options;
-    for (const machine* each : members()) options.members.emplace_back(each->where());
-    return console.run_tool([&](sim::env& on) { return with_client(on, options, work); });
-  }
-
-  std::string try_change(raft::change_type type, const machine& it) {
-    const raft::change wanted{type, it.id, type == raft::change_type::add_learner ? it.where() : ""};
-    return command([&](office_client& by) { return succeed(by.untyped().change(wanted, 4s)); });
-  }
-  void add(const machine& it) {
-    change(raft::change_type::add_learner, it, "added");
-    member_ids.insert(it.id);
-  }
-  void promote(const machine& it) {
-    change(raft::change_type::add_voter, it, "promoted");
-    voter_ids.insert(it.id);
-  }
-  void remove(const machine& it) {
-    change(raft::change_type::remove, it, "removed");
-    member_ids.erase(it.id);
-    voter_ids.erase(it.id);
-  }
-  void transfer(const machine& to, duration limit = 4s) {
-    const std::string error = command([&](office_client& by) { return succeed(by.untyped().transfer(to.id, limit)); });
-    tell(to, error.empty() ? "is asked to lead" : "cannot lead: " + error);
-  }
-
-  /// Reads the whole journal, without showing it to the checker.
+  /// Reads the newest entry, without showing it to the checker.
   page fetch() {
     page got;
-    insist("the group answers no read", [&] { return command([&](office_client& by) { return read_all(by, got); }); });
+    insist("the group answers no read", [&] {
+      return command(
+          [&, options = reaching(life::site::members())](sim::env& on) { return read_newest(on, options, got); });
+    });
     agreed = got.version;
     return got;
   }
@@ -193,114 +152,122 @@ class site {
 
   // --- health
 
-  /// Waits until each member is ready, and has applied what was committed. Replaces the disks that members refuse.
-  void await_health() {
-    index_t committed = 0;
-    insist("the group does not become healthy", [&] {
-      for (machine& each : all_) {
-        if (each.past.has_refused && member_ids.contains(each.id)) replace_disk(each);
-      }
-      return ailment(committed);
-    });
-    for (const node_id id : member_ids) {
-      for (const entry& each : at(id).state().read(look()).newest) check.saw(each, at(id).host.name);
-    }
+  /// Also replaces the disks that members refuse, and restarts the members that have old options.
+  void await_health() override {
+    is_awaiting_health_ = true;
+    life::site::await_health();
+    is_awaiting_health_ = false;
+    has_lost_disk = false;
+    for (const node_id id : member_ids) check.read_stale({at(id).state().read(look()), UINT64_MAX});
   }
-
-  /// Ends the faults, and makes sure that the group can afford to lose a disk.
+  /// Waits only if the group could not afford to lose a disk. Faults go on, and members may be down or lag.
+  void await_margin() {
+    if (suspect) return secure();
+    if (has_lost_disk) await_health();
+  }
+  /// Ends the faults, and waits for all members.
   void secure() {
-    run.calm();
-    set_sync_time(lasting_sync);
+    calm();
     await_health();
     if (!suspect) return;
-    restart(*std::exchange(suspect, nullptr));
+    machine& it = *std::exchange(suspect, nullptr);
+    restart(it);
     await_health();
+    it.past.hides_damage = false;
+    it.durable.forget();
   }
 
   /// Call it before a member comes up, or may end a repair.
   void note_outage() {
     const auto runs_with_log = [this](node_id id) { return at(id).is_up() && at(id).status().refill == 0; };
     const auto up = std::count_if(voter_ids.begin(), voter_ids.end(), runs_with_log);
-    if (2 * static_cast<std::size_t>(up) <= voter_ids.size()) check.excuse_pause();
+    if (2 * static_cast<std::size_t>(up) <= voter_ids.size() || made.loses_time()) check.excuse_pause();
   }
 
  private:
-  static awaitable<void> with_client(sim::env& on, const raft::client_options& options,
-                                     const std::function<awaitable<void>(office_client&)>& work) {
-    office_client client(on, raft::cluster(cluster_name, {}), options);
-    co_await work(client);
-  }
-  static awaitable<void> succeed(awaitable<raft::group_answer> call) {
-    const raft::group_answer done = co_await std::move(call);
-    done.throw_if_failed();
-  }
-  static awaitable<void> read_all(office_client& by, page& into) {
-    const look all{UINT64_MAX};
-    into = co_await by.read(all, 5s);
+  machines own(const life::site::machines& some) {
+    machines found;
+    for (const life::machine* each : some) found.push_back(&at(each->id));
+    return found;
   }
 
-  void change(raft::change_type type, const machine& it, const std::string& done) {
+  [[nodiscard]] std::string options_of(const machine& it) const {
+    if (kind == engine::raft) return it.listed.empty() ? "" : ", with the list of founders";
+    const std::string size = ", as one of " + std::to_string(it.listed.size());
+    if (kind == engine::shipping) return size + ", min_followers " + std::to_string(it.its_rule.min_followers);
+    return size + (it.its_rule.majority_gate ? "" : ", no majority_gate") +
+           (it.its_rule.quorum_acks ? "" : ", no quorum_acks");
+  }
+
+  void observe_members() {
+    observer_.opened = [this](machine& it) {
+      note_outage();
+      it.on_event();
+    };
+    observer_.applied = [this](machine& on, const entry& it, const raft::context& now) {
+      try {
+        made.applied(on, it, now);
+      } catch (const sim::requirement_failed& error) {  // the member would take it for an error of its state
+        run.in().at(0s, [error] { throw error; });
+      }
+    };
+    observer_.restored = [this](machine& on, const entry* newest) { made.restored(on, newest); };
+    observer_.upgraded = [this](unsigned version) { upgrades[version] = replicated::detail::crash_note::record(); };
+    observer_.ended = [this](machine& on, raft::session_id gone) {
+      const bool is_final = kind == engine::raft || (on.leads() && on.newest_reign == known.reigns.size());
+      if (is_final && !made.had_rival_within(2 * clients::short_expiry)) users.note_end_of(gone);
+    };
+  }
+
+  void note_operation(life::machine& on, const sim::op& done) override {
+    if (at(on.id).bad_sector) at(on.id).bad_sector(done);
+    life::site::note_operation(on, done);
+  }
+  void look_at(life::machine& it) override {
+    check.excuse_delays(std::max(faults_end, it.troubled_until));
+    made.look_at(at(it.id));
+    life::site::look_at(it);
+  }
+  void will_transfer(life::machine& to, bool forces, duration limit) override {
+    if (kind != engine::shipping) return;
+    made.will_promote(at(to.id), forces, limit);
+    if (random.chance(0.7)) return;
+    const duration delay = up_to(random, random.chance(0.5) ? 50ms : 5s);
+    run.in().at(now() + delay, [this, &to] { (void)run.in().net().reset(shell.host, to.host); });
+  }
+  void has_transferred(life::machine& to, duration asked_at, const raft::group_answer& done) override {
+    if (kind != engine::shipping) return;
+    if (!done.ok()) return made.was_refused(at(to.id), asked_at, done.message());
+    made.has_promoted(at(to.id), std::string(as_text(done.result.view())), open == open_fault::repeated_promotion);
+  }
+  void has_changed(raft::change_type type, const life::machine& it) override {
     last_image.reset();
-    insist(it.host.name + " cannot be " + done, [&] { return try_change(type, it); });
-    tell(it, "is " + done);
     if (random.chance(0.2) && slips("repeat")) (void)try_change(type, it);
   }
 
-  void lose_packets_in_flight(const machine& from) {
-    run.in().net().isolate(from.host);
-    pass(5ms);
-    run.in().net().rejoin(from.host);
+  void look_after_members() override {
+    for (const node_id id : std::set(member_ids)) {
+      machine& it = at(id);
+      if (it.past.has_refused && is_awaiting_health_) replace_disk(it);
+      if (kind != engine::raft && (it.is_on() || !it.past.is_used) && (it.its_rule != wanted || it.listed != founders))
+        restart(it);
+    }
   }
-
   void replace_disk(machine& it) {
-    remove(it);
+    it.kill();
+    it.past.has_refused = false;
+    if (kind == engine::raft) remove(it);
     wipe(it);
     start(it);
+    if (kind != engine::raft) return;
     add(it);
     promote(it);
   }
 
-  std::string ailment(index_t& committed) {
-    for (const node_id id : member_ids) {
-      if (!at(id).is_up()) return at(id).host.name + " is down: " + at(id).last_stop;
-    }
-    std::vector<raft::node_status> all;
-    for (const node_id id : member_ids) all.push_back(at(id).status());
-    const auto leader =
-        std::find_if(all.begin(), all.end(), [](const auto& it) { return it.core.leader == it.core.id; });
-    if (leader == all.end()) return "no member leads";
-    if (committed == 0 || committed > leader->core.last) committed = leader->core.last;
-    for (const raft::node_status& each : all) {
-      const std::string& name = at(each.core.id).host.name;
-      if (!each.not_ready.empty()) return name + " is not ready: " + each.not_ready;
-      if (each.core.term != leader->core.term) return name + " is in another term";
-      if (each.applied < std::max(committed, each.core.members_index)) return name + " lags";
-      if (!is_as_ordered(each.core.members)) return name + " has other members or addresses";
-    }
-    return {};
-  }
-
-  [[nodiscard]] bool is_as_ordered(const raft::configuration& found) const {
-    return !found.is_joint() && std::all_of(all_.begin(), all_.end(), [&](const machine& it) {
-      if (!member_ids.contains(it.id)) return !found.is_member(it.id);
-      return found.is_member(it.id) && found.voters.contains(it.id) == voter_ids.contains(it.id) &&
-             found.addresses.at(it.id) == it.where();
-    });
-  }
-
-  [[noreturn]] void give_up(const std::string& what, const std::string& objection) {
-    for (const machine& each : all_) {
-      if (!each.is_up()) continue;
-      const raft::node_status now = each.status();
-      std::ostringstream text;
-      text << "has term " << now.core.term << ", leader " << now.core.leader << ", records " << now.first << " to "
-           << now.core.last << ", applied " << now.applied << ", members";
-      for (const auto& [id, where] : now.core.members.addresses)
-        text << " " << where << (now.core.members.voters.contains(id) ? "" : " (learner)");
-      text << "; " << (now.not_ready.empty() ? "ready" : now.not_ready);
-      tell(each, text.str());
-    }
-    fail(what + ": " + objection);
+  static awaitable<void> read_newest(sim::env& on, raft::client_options options, page& into) {
+    office_client client(on, raft::cluster(cluster_name, {}), options);
+    const look newest;
+    into = co_await client.read(newest, 5s);
   }
 
   machine* machine_on(const sim::node& host) {
@@ -314,7 +281,7 @@ class site {
     const std::string why = ended.failure_text();
     if (!it) fail(ended.name + ": " + why);
     if (!ended.failure()) return;
-    if (std::exchange(it->last_stop, why) != why) tell(*it, "stops: " + why);
+    if (std::exchange(it->last_trouble, why) != why) tell(*it, "stops: " + why);
     try {
       std::rethrow_exception(ended.failure());
     } catch (const raft::refill_begun&) {
@@ -328,12 +295,16 @@ class site {
       if (error.code() == std::errc::io_error || error.code() == std::errc::no_space_on_device) return;
       if (error.code() == errc::log_failed) return;  // by one of those
       if (error.code() == errc::directory_lost && it == suspect) return;
-      if (error.code() == std::errc::invalid_argument && !it->founders.empty()) return it->founders.clear();
+      if (error.code() == errc::corrupt && it->past.is_damaged && kind != engine::raft) return;
+      if (error.code() == std::errc::invalid_argument && kind == engine::raft && !it->listed.empty())
+        return it->listed.clear();
       it->past.has_refused = it->past.may_refuse;
     }
     if (!it->past.has_refused) fail(ended.name + " has stopped: " + why);
   }
 
+  machine::observer observer_;
+  bool is_awaiting_health_ = false;
   std::deque<machine> all_;
 };
 

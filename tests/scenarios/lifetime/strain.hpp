@@ -58,20 +58,19 @@ inline void await_burst(site& in) {
 inline void begin_burst(site& in) {
   await_burst(in);
   in.users.ordered = draw_burst(in);
+  in.made.strained_until = std::max(in.made.strained_until, in.now() + 30s);
   if (in.random.chance(0.5)) in.users.ordered->limit = 500ms + up_to(in.random, 4s);
 }
 
-inline bool leads(const machine& it) { return it.is_up() && it.status().core.leader == it.id; }
-
 inline void restart_leader(site& in) {
   for (machine* each : in.members()) {
-    if (leads(*each)) in.restart(*each);
+    if (each->leads()) in.restart(*each);
   }
 }
 
-inline void require_transfer(site& in, const machine& to) {
-  in.transfer(to, 30s);
-  const bool has_taken_over = in.run.in().run_until([&to] { return leads(to); }, 3s);
+inline void require_transfer(site& in, machine& to) {
+  (void)in.transfer(to, /*forces=*/false, 30s);
+  const bool has_taken_over = in.run.in().run_until([&to] { return to.leads(); }, 3s);
   if (!has_taken_over && !in.is_disturbed) fail("a transfer of leadership has failed beside a long record");
 }
 
@@ -84,13 +83,19 @@ inline void send_long_record(site& in) {
         in.run.in().net().limit_bandwidth(in.at(from).host, in.at(to).host, bytes_per_second);
     }
   };
+  in.users.holds_session = true;
+  in.pass(std::max(in.clients_back_at - in.now(), duration(0)) + 6s);
+  const std::uint64_t lost_sessions = in.users.lost_sessions;
+  const std::size_t reigns = in.known.reigns.size();
   limit_links(125'000);
+  in.made.strained_until = in.now() + 60s;
   in.check.excuse_transfer(10s);
   in.users.ordered = burst{1, 1'100'000};
   in.pass(4s + up_to(in.random, 6s));
-  if (in.random.chance(0.3)) {
+  const bool keeps_leader = in.random.chance(0.4);
+  if (!keeps_leader && in.kind != engine::sequencer && in.random.chance(0.3)) {
     require_transfer(in, *in.voters().front());
-  } else if (in.random.chance(0.8)) {
+  } else if (!keeps_leader) {
     restart_leader(in);
   }
   limit_links(0);
@@ -98,6 +103,11 @@ inline void send_long_record(site& in) {
     in.check.excuse_pause();
     return in.users.ordered ? "its call has not ended" : "";
   });
+  if (keeps_leader && !in.is_disturbed && in.known.reigns.size() != reigns)
+    fail("a long record has caused an election");
+  if (keeps_leader && !in.is_disturbed && in.users.lost_sessions != lost_sessions)
+    fail("a session has ended behind a long record");
+  in.users.holds_session = in.users.has_short_sessions;
 }
 
 /// All disks fill together. Reads go on, also after an election.
@@ -109,30 +119,33 @@ inline void fill_all_disks(site& in) {
     for (machine* each : in.members()) each->host.storage.set_capacity(each->host.storage.used() + left);
     in.pass(1s);
   }
+  in.made.strained_until = std::max(in.made.strained_until, in.now() + 30s);
+  in.check.excuse_delays(in.now() + 20s);  // a timer's record needs room too
   in.users.ordered = burst{12, 60'000, 0s, 10s};
   in.pass(3s + up_to(in.random, 5s));
   for (const machine* each : in.members()) {
-    if (leads(*each) && each->status().trouble.starts_with("No space")) in.run.cover("a leader keeps its reserve");
+    if (each->leads() && each->status().trouble.starts_with("No space")) in.run.cover("a leader keeps its reserve");
   }
   if (in.random.chance(0.5)) restart_leader(in);
-  (void)in.audit();
+  if (in.kind == engine::raft || !in.is_disturbed) (void)in.audit();  // a member that was down has kept no reserve
   for (machine* each : in.members()) each->host.storage.set_capacity(UINT64_MAX);
 }
 
-inline raft::term_t highest_term(site& in) {
-  raft::term_t highest = 0;
-  for (const machine* each : in.members()) highest = std::max(highest, each->is_up() ? each->status().core.term : 0);
+inline epoch_t highest_term(site& in) {
+  epoch_t highest = 0;
+  for (const machine* each : in.members()) highest = std::max(highest, each->is_up() ? each->view().term : 0);
   return highest;
 }
 
 /// Requires progress in proportion to the slowest resource.
 inline void measure_burst(site& in) {
   await_burst(in);
+  in.pass(std::max(in.clients_back_at - in.now(), duration(0)));
   in.pass(5s);  // an earlier fault may still cause an election, or end a session
   in.await_health();
   sim::network_options& links = in.run.in().net().options;
   const sim::network_options before = links;
-  const raft::term_t term = highest_term(in);
+  const epoch_t term = highest_term(in);
   const std::uint64_t lost_sessions = in.users.lost_sessions;
   draw_links(in, 300ms);
   const duration sync = draw_sync_time(in, 20ms);
@@ -142,13 +155,15 @@ inline void measure_burst(site& in) {
   await_burst(in);
   if (!in.is_disturbed) {
     // A write crosses the client's link and then the members'. A new segment or a snapshot takes several syncs.
-    const duration each = time_on_link(in, drawn.bytes + 200) + drawn.cost + (drawn.bytes == 0 ? 1 : 8) * (sync + 1ms);
+    const int syncs = drawn.bytes == 0 && in.kind == engine::raft ? 2 : 8;
+    const duration each = time_on_link(in, drawn.bytes + 200) + drawn.cost + syncs * (sync + 1ms);
     const duration allowed = 2 * (drawn.count + 1) * each + 10 * (4 * links.latency + 4 * sync) + 1s;
     const burst_outcome& got = in.users.last_burst;
     if (highest_term(in) != term) fail("a burst has caused an election");
     if (in.users.lost_sessions != lost_sessions) fail("a burst has cost another client its session");
     if (got.ok != drawn.count) fail("only " + std::to_string(got.ok) + " writes of a burst have succeeded");
-    if (got.took > allowed) fail("a burst took " + in_words(got.took) + ", of " + in_words(allowed) + " allowed");
+    if (got.took > allowed && in.with.snapshot_time == 0s)
+      fail("a burst took " + in_words(got.took) + ", of " + in_words(allowed) + " allowed");
   }
   links = before;
   in.set_sync_time(in.lasting_sync);

@@ -38,7 +38,7 @@ class turnover {
 
   void add(const std::string& name, habit its) {
     raft::client_options options;
-    options.members.emplace_back(in_.members().front()->where());
+    options.members.emplace_back(in_.members().front()->where);
     names_.insert(name);
     unserved_.insert(name);
     in_.run.add("guest" + std::to_string(names_.size()),

@@ -1,0 +1,26 @@
+// The library's known faults. Ordinary seeds of `lifetime` leave out the step that provokes each. A seed from
+// N * 1,000,000,000 on draws the Nth of them too, and tests/scenarios/expected_failures.txt lists seeds that then fail.
+#pragma once
+
+#include <cstdint>
+
+namespace lockstep::scenarios::lifetime_scenario {
+
+enum class open_fault : std::uint8_t {
+  none,
+  running_edit_of_rule,   ///< members restart with another min_followers or quorum_acks while writes go on
+  running_edit_of_list,   ///< shipping's members restart with other lists
+  unannounced_loss,       ///< clients stay while a majority of the sequencer loses its disks
+  hasty_lost_disk,        ///< shipping: the operator does not wait before and after a start on an older or empty disk
+  repeated_promotion,     ///< the operator believes the answer of a repeated promotion
+  repeated_restore,       ///< each voter restores a backup that each has restored before
+  watch_from_stale_read,  ///< with min_followers above 0
+  time_across_leaders,    ///< outside Raft, log time is compared across a restart or a change of leader
+};
+
+inline open_fault open_fault_of(std::uint64_t seed) {
+  const std::uint64_t number = seed / 1'000'000'000;
+  return number > static_cast<std::uint64_t>(open_fault::time_across_leaders) ? open_fault::none : open_fault(number);
+}
+
+}  // namespace lockstep::scenarios::lifetime_scenario

@@ -1,0 +1,310 @@
+// Checks a promise of `lifetime` when it is made, against the disks: at each commit, and whenever a member begins to
+// lead. No later failure is needed to show that one was empty.
+#pragma once
+
+#include "checker.hpp"
+#include "machine.hpp"
+#include "open_faults.hpp"
+
+#include "lockstep/state/detail/crash_note.hpp"
+
+#include <set>
+
+namespace lockstep::scenarios::lifetime_scenario {
+
+class promises {
+ public:
+  promises(const life::site& in, std::deque<machine>& all, lineage& known, checker& check)
+      : in_(in), all_(all), known_(known), check_(check) {
+    check.on_acknowledged = [this](applied_write& it) { require_stored(it, at(it.by->of)); };
+  }
+
+  duration strained_until{};  ///< a member may be slow to answer until then, without a fault
+
+  // --- what the members do
+
+  void applied(machine& on, const entry& made, const raft::context& now) {
+    const bool is_member = in_.member_ids.contains(on.id);
+    if (!is_member && known_.find(made.chain)) return;  // a removed node may replay its log with any build
+    applied_write& it = check_.applied(made, on.host.name);
+    files_[on.id].applied = &it;
+    if (!it.by) {
+      it.at = {now.at.epoch, replicated::detail::crash_note::record(), now.at.chain};
+      it.by = known_.reign_of(now.at.epoch, on.id);
+      if (!it.by) it.by = &known_.begin_reign(on.id, now.at.epoch);  // of the group before a recovery
+      it.is_exposed = at(it.by->of).its_rule.acknowledges_alone(in_.kind);
+    }
+    if (on.is_up() && (in_.kind != engine::shipping || on.leads())) require_stored(it, on);
+  }
+  void restored(const machine& on, const entry* newest) {
+    files_[on.id].applied = newest ? known_.find(newest->chain) : nullptr;
+  }
+
+  /// @param is_promoted  it leads, although it takes no writes until its followers connect.
+  void look_at(machine& it, bool is_promoted = false) {
+    note_rivals();
+    const bool leads = it.leads() || is_promoted;
+    if (!it.is_up() || (in_.kind != engine::sequencer && !leads)) return;
+    const epoch_t term = it.view().term;
+    if (in_.kind == engine::sequencer) bids_.try_emplace(term, begin_bid(it));
+    reign* const same = known_.reign_of(term, it.id);
+    if (!leads) return;
+    if (same && same->of == it.id && same->number > files_[it.id].forgotten_reign) {
+      same->has_led = same->has_led || it.leads();
+      if (in_.kind == engine::shipping && !is_promoted) require_comparison(it, term);
+      return;
+    }
+    reign& begun = known_.begin_reign(it.id, term);
+    begun.began_at = in_.now();
+    begun.has_led = it.leads();
+    it.newest_reign = begun.number;
+    begun.acknowledges_alone = it.its_rule.acknowledges_alone(in_.kind);
+    const std::optional<bid> sought =
+        in_.kind == engine::sequencer ? bids_.at(term) : std::exchange(files_[it.id].promotion, std::nullopt);
+    begun.is_forced = (sought && sought->is_forced) || in_.now() < files_[it.id].forced_until;
+    if (sought) note_reach(begun, *sought);
+    if (!begun.is_forced && (!sought || sought->by == it.its_rule)) require_quorum(it, term);
+    note_rivals();
+    // A leader continues from the time of its last record, however long that was on its way.
+    const auto was_out_of_reach = [this](const machine& each) { return each.troubled_until + 3s > in_.now(); };
+    if (loses_time() || std::any_of(all_.begin(), all_.end(), was_out_of_reach)) check_.excuse_pause();
+  }
+
+  /// A leader that may go on beside its successor also keeps its clients' sessions.
+  [[nodiscard]] bool had_rival_within(duration time) {
+    note_rivals();
+    return in_.now() < rival_seen_at_ + time;
+  }
+  [[nodiscard]] bool loses_time() const {
+    return in_.kind != engine::raft && open_fault_of(in_.run.seed()) != open_fault::time_across_leaders;
+  }
+
+  // --- what the operator does
+
+  void will_promote(const machine& it, bool forces, duration limit) {
+    file& its = files_[it.id];
+    if (std::exchange(last_asked_, in_.now()) + 20s > in_.now()) promotions_end_ = in_.now();
+    if (!its.promotion) its.promotion = begin_bid(it);
+    if (!forces) return;
+    its.promotion->is_forced = true;
+    its.forced_until = in_.now() + limit;  // the client may repeat it
+  }
+  /// @param believes_repeats  otherwise an answer counts only if it is that of the promotion itself.
+  void has_promoted(machine& it, const std::string& loss, bool believes_repeats) {
+    look_at(it, /*is_promoted=*/true);
+    if (it.newest_reign == 0) return;
+    reign& its = known_.reigns.at(it.newest_reign - 1);
+    const bool is_repeat = loss.empty() && std::max(it.reported_loss_at, it.up_since) >= its.sought_at;
+    if (!its.answer && (believes_repeats || !is_repeat)) its.answer = loss;
+  }
+
+  /// Enough members that have lost nothing must get their promotion, unless two histories are in conflict.
+  void was_refused(machine& it, duration asked_at, const std::string& why) {
+    std::set<node_id> able;
+    for (const node_id id : in_.member_ids) {
+      if (is_steady(at(id), asked_at - 3s) && is_whole(at(id)) && files_[id].changed_at + 30s < asked_at &&
+          at(id).its_rule == in_.wanted && at(id).listed == it.listed)
+        able.insert(id);
+    }
+    const bool is_alone = in_.now() - asked_at < 10s && promotions_end_ < asked_at - 20s;
+    if (is_alone && able.contains(it.id) && able.size() >= in_.deciders() &&
+        why.find("two histories") == std::string::npos)
+      fail("a promotion was refused although " + names(able) + " could take part: " + why);
+    promotions_end_ = in_.now();
+  }
+
+  /// Call it before the scenario changes or replaces a member's files.
+  /// @param cannot_know  the manual lets the member count as if it had lost nothing.
+  void will_change_disk(machine& it, bool cannot_know = false) {
+    file& its = files_[it.id];
+    its.lost_promise = std::max({its.lost_promise, it.durable.promised().term, it.durable.promised(true).term});
+    its.changed_at = in_.now();
+    its.applied = nullptr;
+    if (!it.is_up()) its.forgotten_reign = it.newest_reign;
+    if (cannot_know) its.stored = nullptr;
+    it.durable.forget();
+  }
+  /// The writes that no member has any more may be lost.
+  void note_orphans() {
+    for (auto& [chain, each] : known_.writes) {
+      const auto has_it = [&at = each.at, this](node_id id) { return this->at(id).durable.has(at); };
+      if (std::none_of(in_.member_ids.begin(), in_.member_ids.end(), has_it)) each.is_orphan = true;
+    }
+  }
+  /// The group is founded anew.
+  void begin_era() {
+    known_.begin_era();
+    files_.clear();
+    bids_.clear();
+    for (machine& each : all_) each.durable.forget();
+  }
+
+ private:
+  /// An attempt to take the lead.
+  struct bid {
+    duration at{};
+    std::map<node_id, const applied_write*> applied;
+    rule by;
+    bool is_forced = false;
+  };
+  /// What is known of a machine, also across its disks.
+  struct file {
+    const applied_write* applied = nullptr;
+    const applied_write* stored = nullptr;  ///< the last write that was committed while its disk had it
+    epoch_t lost_promise = 0;
+    std::uint64_t forgotten_reign = 0;  ///< it may lead that term a second time
+    duration changed_at{};
+    std::optional<bid> promotion;
+    duration forced_until{};
+  };
+
+  machine& at(node_id id) { return all_.at(id - 1); }
+
+  void note_rivals() {
+    const bool has_one = std::any_of(all_.begin(), all_.end(), [this](const machine& it) {
+      return it.newest_reign != 0 && it.newest_reign != known_.reigns.size() && it.leads() &&
+             known_.may_have_rival(known_.reigns[it.newest_reign - 1]);
+    });
+    if (std::exchange(has_rival_, has_one) || has_one) rival_seen_at_ = in_.now();
+  }
+
+  bid begin_bid(const machine& seen_at) {
+    bid made{in_.now(), {}, seen_at.its_rule};
+    for (const node_id id : in_.member_ids) made.applied[id] = files_[id].applied;
+    return made;
+  }
+
+  /// Whether it has been running, and within reach of the others, since then.
+  [[nodiscard]] bool is_steady(const machine& it, duration since) const {
+    return it.is_up() && std::max({it.up_since, it.troubled_until, in_.faults_end, strained_until}) <= since;
+  }
+
+  // A leader that starts again asks the others before it takes a write.
+  void require_comparison(const machine& it, epoch_t term) const {
+    const machine* const newest = static_cast<const machine*>(in_.leader());
+    if (!newest || newest->view().term <= term || newest->newest_reign == 0) return;
+    const bool had_taken_over = known_.reigns.at(newest->newest_reign - 1).began_at < it.up_since;
+    if (had_taken_over && is_steady(*newest, it.up_since - 1s) && is_steady(it, it.up_since))
+      fail(it.host.name + " has started as the leader, although it could ask its successor");
+  }
+
+  void note_reach(reign& begun, const bid& sought) {
+    begun.sought_at = sought.at;
+    const duration since = sought.at - 3s;  // the members have connected by then
+    const machine& leader = at(begun.of);
+    for (const auto& [id, applied] : sought.applied) {
+      const bool agrees = at(id).its_rule == leader.its_rule && at(id).listed == leader.listed;
+      const bool is_reached = !begun.is_forced && agrees && is_steady(leader, since) && is_steady(at(id), since);
+      if (files_[id].changed_at < sought.at && (id == begun.of || is_reached)) begun.within_reach.push_back(applied);
+    }
+    if (begun.acknowledges_alone && begun.within_reach.size() > 1) note_decision(in_.run, safety_rule::ask_all);
+  }
+
+  /// Whether it still has all that the group has relied on it for.
+  bool is_whole(machine& it) {
+    const applied_write* const stored = files_[it.id].stored;
+    return !stored || stored->is_excused || stored->is_orphan || known_.may_be_lost(*stored) ||
+           it.durable.has(stored->at);
+  }
+
+  /// Whether these members could choose a leader by the rule of `by`, and whether one fewer could.
+  struct weight {
+    bool decides = false;
+    bool is_one_short = false;
+    bool is_least = false;
+  };
+  weight weigh(const std::set<node_id>& some, const machine& by) const {
+    std::ptrdiff_t spare = PTRDIFF_MAX;
+    const auto count = [&](const auto& ids, std::size_t needed) {
+      const auto present = std::count_if(ids.begin(), ids.end(), [&some](node_id id) { return some.contains(id); });
+      if (ids.size() != 0) spare = std::min(spare, present - static_cast<std::ptrdiff_t>(needed));
+    };
+    if (in_.kind == engine::raft) {
+      const auto voters = by.status().core.members.voters;
+      for (const auto* half : {&voters.incoming, &voters.outgoing}) count(*half, half->size() / 2 + 1);
+    } else {
+      std::vector<node_id> ids;
+      for (const auto& each : by.listed) ids.push_back(each.first);
+      count(ids, in_.kind == engine::sequencer ? ids.size() / 2 + 1 : ids.size() - by.its_rule.min_followers);
+    }
+    return {spare >= 0, spare == -1, spare == 0};
+  }
+
+  static std::string names(const std::set<node_id>& ids) {
+    std::string text;
+    for (const node_id id : ids) text += (text.empty() ? "n" : ", n") + std::to_string(id);
+    return text.empty() ? "no member" : text;
+  }
+
+  // Each set of members that could choose the next leader must have the write on a disk.
+  void require_stored(applied_write& it, const machine& by) {
+    if (it.is_exposed || it.is_excused || (in_.kind == engine::raft && !by.is_up()) ||
+        std::exchange(it.is_checked, true))
+      return;
+    if (known_.may_be_lost(it)) return;
+    std::set<node_id> lacking;
+    for (machine& each : all_) {
+      const bool is_member = in_.member_ids.contains(each.id);
+      if (each.past.is_used && each.durable.has(it.at)) {
+        files_[each.id].stored = &it;
+      } else if (is_member && is_whole(each) && !each.is_obscured()) {
+        lacking.insert(each.id);
+      }
+    }
+    const auto judge = [&](const machine& successor) {
+      const weight found = weigh(lacking, successor);
+      if (found.decides)
+        fail(in_words(it.is) + " is committed, but " + names(lacking) + " could choose a leader without it");
+      if (found.is_one_short && !lacking.empty()) note_decision(in_.run, safety_rule::fewest_copies);
+    };
+    judge(by);
+    for (const node_id id : lacking) {
+      if (in_.kind == engine::shipping && at(id).its_rule == by.its_rule) judge(at(id));
+    }
+  }
+
+  // Enough members that have lost nothing must have their promises on their disks.
+  void require_quorum(const machine& leader, epoch_t term) {
+    const rule& by = leader.its_rule;
+    const bool needs_logs = !by.acknowledges_alone(in_.kind);
+    if (in_.kind == engine::shipping ? !needs_logs || term == 1 : !needs_logs && !by.majority_gate) return;
+    if (weigh({leader.id}, leader).decides) return;  // it may say so while its own promise is being written
+    std::set<node_id> promised, counted;
+    for (machine& each : all_) {
+      const durable_state::promise found = each.durable.promised(/*of_election=*/!needs_logs);
+      const bool is_for_another = in_.kind == engine::raft && found.term == term && found.to != leader.id;
+      const bool has_promised = found.term >= term && !is_for_another;
+      const bool is_unknown = files_[each.id].lost_promise >= term || each.is_obscured();
+      if (has_promised || is_unknown) promised.insert(each.id);
+      if (is_unknown || (has_promised && (!needs_logs || is_whole(each)))) counted.insert(each.id);
+    }
+    const auto has_promised = [&promised](const auto& each) { return promised.contains(each.first); };
+    const bool has_asked_all =
+        in_.kind == engine::sequencer && std::all_of(leader.listed.begin(), leader.listed.end(), has_promised);
+    const weight found = weigh(counted, leader);
+    if (!found.decides && !has_asked_all) {
+      fail(leader.host.name + " leads term " + std::to_string(term) + " without a quorum: " + names(promised) +
+           " stored a promise, and of those " + names(counted) + " had lost nothing");
+    }
+    if (found.is_least && counted.size() < in_.voter_ids.size()) note_decision(in_.run, safety_rule::smallest_quorum);
+    const auto is_filling = [this](node_id id) { return !is_whole(at(id)); };
+    if (std::any_of(in_.voter_ids.begin(), in_.voter_ids.end(), is_filling))
+      note_decision(in_.run, safety_rule::whole_members);
+    const applied_write* const newest = check_.now().newest;
+    const auto lacks = [&](node_id id) { return newest && !at(id).durable.has(newest->at); };
+    if (std::any_of(counted.begin(), counted.end(), lacks)) note_decision(in_.run, safety_rule::best_log);
+  }
+
+  const life::site& in_;
+  std::deque<machine>& all_;
+  lineage& known_;
+  checker& check_;
+  bool has_rival_ = false;
+  duration rival_seen_at_ = -1h;
+  duration last_asked_ = -1h;
+  duration promotions_end_ = -1h;  // the last refusal, or the last promotion that may have met another
+  std::map<node_id, file> files_;
+  std::map<epoch_t, bid> bids_;  // of the sequencer: when a member was first seen in that term
+};
+
+}  // namespace lockstep::scenarios::lifetime_scenario
