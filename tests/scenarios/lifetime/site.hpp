@@ -292,6 +292,7 @@ class site final : public life::site {
     } catch (const raft::state_diverged&) {
       it->past.has_refused = it->past.may_refuse;
     } catch (const system_error& error) {
+      if (error.code() == std::errc::io_error && it->bad_sector && kind != engine::raft) it->past.has_refused = true;
       if (error.code() == std::errc::io_error || error.code() == std::errc::no_space_on_device) return;
       if (error.code() == errc::log_failed) return;  // by one of those
       if (error.code() == errc::directory_lost && it == suspect) return;
