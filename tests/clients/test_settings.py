@@ -82,6 +82,7 @@ class Settings(GroupCase):
                 return kept.enter_context(closing(made))
 
             clients = [connect() for _ in range(count)]
+            refused_at = time.monotonic()
             self.assertRaisesRegex(ConnectionError, f"has {count} clients and takes no more", connect)
             until(lambda: f"has {count} clients and takes no more" in self.events())
             self.assertRaises(ConnectionError, connect)
@@ -89,6 +90,8 @@ class Settings(GroupCase):
             for each, call in zip(clients, calls):
                 self.assertIn(b"apply 0 add", bytes(each.reply(call, deadline)))
             self.output(*self.ctl_command("members"))
+            lines = self.events().count(f"has {count} clients and takes no more")
+            self.assertLessEqual(lines, 1 + (time.monotonic() - refused_at) // 10)
 
     def test_ten_thousand_clients_despite_the_usual_soft_limit(self) -> None:
         hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]

@@ -16,7 +16,18 @@ using testing::ContainsRegex;
 using testing::HasSubstr;
 using testing::Not;
 
-enum class bug : std::uint8_t { none, read_throws, huge_read, long_answer, mutating_read, own_answer, unrestorable };
+enum class bug : std::uint8_t {
+  none,
+  read_throws,
+  read_throws_number,
+  long_request,
+  huge_request,
+  huge_read,
+  long_answer,
+  mutating_read,
+  own_answer,
+  unrestorable
+};
 
 struct fee {
   int cents = 0;
@@ -60,6 +71,7 @@ struct desk {
     return std::string(it.with == bug::long_answer ? 5000 : 1, 'x');
   }
   [[nodiscard]] std::string read(const find& it) const {
+    if (it.with == bug::read_throws_number) throw 7;
     if (it.with == bug::mutating_read) ++rooms.at(7).looks;
     return it.with == bug::huge_read ? std::string(17 << 20, 'x') : rooms.at(it.with == bug::read_throws ? 0 : 7).guest;
   }
@@ -71,7 +83,9 @@ class simulated_life : public testing::Test {
   using client = typename Service::template client<sim::env>;
 
   static awaitable<void> visit(sim::env& env, client& by, bug with) {
-    const book room{with, std::to_string(env.random())};
+    book room{with, std::to_string(env.random())};
+    if (with == bug::long_request || with == bug::huge_request)
+      room.guest.resize(with == bug::long_request ? 9 << 20 : 17 << 20);
     const find guest{with};
     (void)co_await by.apply(room);
     (void)co_await by.read(guest);
@@ -104,6 +118,28 @@ TYPED_TEST(simulated_life, a_read_that_throws_fails_the_run) {
   EXPECT_THAT(this->report_of(bug::read_throws), HasSubstr("read() of request 1 (find) threw: map::at"));
 }
 
+TYPED_TEST(simulated_life, a_read_that_throws_a_number_fails_the_run) {
+  EXPECT_THAT(this->report_of(bug::read_throws_number), HasSubstr("threw something that is no std::exception"));
+}
+
+TYPED_TEST(simulated_life, a_request_above_a_record_or_a_frame_fails_the_run) {
+  EXPECT_THAT(this->report_of(bug::long_request), HasSubstr("the service itself has failed a call: record exceeds"));
+  EXPECT_THAT(this->report_of(bug::huge_request), HasSubstr("the service itself has failed a call: frame exceeds"));
+}
+
+TYPED_TEST(simulated_life, a_system_error_of_the_leaders_work_fails_the_run) {
+  const auto on_open = [](sim::env&, replicated::service_member<sim::env, TypeParam>& member) {
+    member.while_leading([]() -> awaitable<void> {
+      throw system_error(generic_error(std::errc::connection_refused), "smtp");
+      co_return;
+    });
+  };
+  const auto scenario = [&](sim::simulation& run) {
+    sim::lifetime<TypeParam>(run, this->visit_with(bug::none), {}, on_open);
+  };
+  EXPECT_THAT(this->report_of(scenario, 1), HasSubstr("while_leading(): smtp"));
+}
+
 TYPED_TEST(simulated_life, an_answer_above_a_frame_fails_the_run) {
   EXPECT_THAT(this->report_of(bug::huge_read), HasSubstr("the service itself has failed a call: result exceeds"));
 }
@@ -134,7 +170,7 @@ TYPED_TEST(simulated_life, runs_the_options_and_the_leaders_work_of_the_program)
   std::set<node_id> workers;
   int configured = 0;
   const auto configure = [&configured](typename TypeParam::engine_options& options) {
-    options.checks.period = 3s;
+    options.checks.period = 0s;  // which the simulator overrides
     ++configured;
   };
   const auto on_open = [&workers](sim::env& env, replicated::service_member<sim::env, TypeParam>& member) {

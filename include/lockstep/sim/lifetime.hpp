@@ -72,7 +72,7 @@ class service_life {
 /// void scenario(sim::simulation& run) { sim::lifetime<bank>(run, visit); }
 /// @endcode
 ///
-/// @param configure  sets the options that the deployed program sets.
+/// @param configure  sets the options that the deployed program sets. The simulator keeps its own `checks`.
 /// @param on_open    see service_group::on_open().
 template <class Service>
 void lifetime(simulation& run, typename service_life<Service>::visit each_visit,
@@ -80,7 +80,10 @@ void lifetime(simulation& run, typename service_life<Service>::visit each_visit,
               service_group::opener<std::type_identity_t<Service>> on_open = {}) {
   const auto life = std::make_shared<service_life<Service>>(run, std::move(each_visit));
   run.keep(life);
-  if (configure) configure(life->group().template options<Service>());
+  auto& options = life->group().template options<Service>();
+  const replicated::check_options checks = options.checks;
+  if (configure) configure(options);
+  options.checks = checks;
   life->group().template on_open<Service>() = std::move(on_open);
   life->live();
 }

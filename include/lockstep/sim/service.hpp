@@ -164,7 +164,7 @@ class service_group {
     shared& all = *shared_;
     all.wants_comparison = true;
     if (all.run.in().run_until([&all] { return !all.wants_comparison; }, std::chrono::seconds(60))) return;
-    std::string why = "is one down, or of another version?";
+    std::string why = "is one down, or of another version? Do their `checks` allow it?";
     for (const machine& each : all.machines) {
       if (!each.last_trouble.empty()) why += " The last warning of " + each.host.name + ": " + each.last_trouble + ".";
     }
@@ -187,7 +187,9 @@ class service_group {
       detail::observer_of<Service> observer(all.findings, at.host.name,
                                             replicated::detail::simulator_access::machine_of(*self),
                                             all.run.in().keep_timeline);
-      if (const auto* const also = all.find<opener<Service>>(); also && *also) (*also)(on, *self);
+      const auto* const also = all.find<opener<Service>>();
+      const bool has_work = also && *also;
+      if (has_work) (*also)(on, *self);
       const auto running = std::make_shared<detail::life::running_service<Service>>(on, *self);
       at.running = running;
       running->tasks.spawn(self->run());
@@ -198,6 +200,10 @@ class service_group {
         const std::string where = observer.explain_divergence();
         if (where.empty()) throw;
         throw replicated::state_diverged(std::string(error.what()) + ". The first difference: " + where);
+      } catch (const system_error& error) {
+        if (!has_work || all.findings.is_fault_of_world(error)) throw;
+        throw requirement_failed(at.host.name +
+                                 " has stopped, perhaps by its work under while_leading(): " + error.what());
       }
     }
 

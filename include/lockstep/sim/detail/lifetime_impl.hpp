@@ -128,7 +128,7 @@ template <class Service>
 awaitable<void> service_life<Service>::visit_once(env& on, client_type& client) {
   try {
     co_await visit_(on, client);
-  } catch (const replicated::call_error& error) {
+  } catch (const system_error& error) {
     const std::string fault = group_.shared_->findings.own_fault_in(error);
     simulation::require(fault.empty(), "the service itself has failed a call: " + fault);
     throw;

@@ -5,6 +5,7 @@
 #include "lockstep/sim/detail/value_difference.hpp"
 #include "lockstep/state/detail/crash_note.hpp"
 
+#include <algorithm>
 #include <map>
 #include <optional>
 #include <set>
@@ -39,16 +40,28 @@ struct service_findings {
   std::string difference;                          ///< the first one
   std::map<std::string, std::string> read_errors;  ///< what read() has thrown, and for which request
 
-  /// Why a client's call has failed, if the service itself is the cause. Empty: it is not.
-  [[nodiscard]] std::string own_fault_in(const replicated::call_error& error) const {
-    const std::string text = error.what();
+  /// Why a call has failed, if the service itself is the cause. Empty: it is not.
+  [[nodiscard]] std::string own_fault_in(const system_error& error) const {
+    std::string text = error.what();
+    const auto mentions = [&text](std::string_view part) { return text.find(part) != std::string::npos; };
     const error_code code = error.code();
-    if (code == errc::answer_lost || code == errc::record_too_large || code == errc::malformed) return text;
+    const bool is_too_long = code == errc::answer_lost || code == errc::frame_too_large ||
+                             mentions(make_error_code(errc::record_too_large).message());
+    if (is_too_long || code == errc::record_too_large || code == errc::malformed) return text;
     if (code != errc::remote_failure) return {};
-    for (const auto& [thrown, request] : read_errors) {
-      if (text.find(thrown) != std::string::npos) return "read() of " + request + " threw: " + thrown;
-    }
-    return text.find(result_too_large_text) != std::string::npos ? text : std::string();
+    const auto thrown =
+        std::find_if(read_errors.begin(), read_errors.end(), [&](auto& it) { return mentions(it.first); });
+    if (thrown != read_errors.end()) return "read() of " + thrown->second + " threw: " + thrown->first;
+    if (mentions("unknown exception")) return "read() threw something that is no std::exception";
+    return mentions(result_too_large_text) ? text : std::string();
+  }
+
+  /// Whether the simulated faults explain that a member has stopped with this error.
+  [[nodiscard]] bool is_fault_of_world(const system_error& error) const {
+    if (dynamic_cast<const replicated::call_error*>(&error)) return own_fault_in(error).empty();
+    const error_code code = error.code();
+    return code == std::errc::io_error || code == std::errc::no_space_on_device || code == errc::log_failed ||
+           code == errc::corrupt || code == errc::directory_lost || is_cancelled(code);
   }
 };
 
@@ -79,7 +92,7 @@ class service_observer : public replicated::detail::machine_observer {
   }
 
  private:
-  /// Nothing if the state has its own snapshot(), or waits for an upgrade.
+  /// Nothing if the state has its own snapshot(), or an upgrade has yet to change its fields.
   [[nodiscard]] virtual std::optional<std::string> encoded_state() const = 0;
 
   void read_has_thrown(bytes_view query, const std::exception& error) override {
@@ -94,7 +107,7 @@ class service_observer : public replicated::detail::machine_observer {
     const service_findings::sample& first = found_.samples.try_emplace(last_, own).first->second;
     const std::string request = rules_.own().title_of(part::apply, command.payload) + " in record " +
                                 std::to_string(replicated::detail::crash_note::record());
-    if (first.shape == shape_ && first.result != own.result) {
+    if (first.result != own.result) {
       const auto number = static_cast<std::uint8_t>(command.payload.front());
       const replicated::detail::shape& answer = rules_.own().find(part::apply, number)->answer;
       note("the answers to " + request + " differ: ", "answer", answer_in(own.result, answer),
@@ -121,6 +134,7 @@ class service_observer : public replicated::detail::machine_observer {
                                     ? first_difference(own, other, name)
                                     : value_difference{name, own.shown(), other.shown()};
     found_.difference = lead + at.path + " is " + at.one + " on " + member_ + ", but " + at.other + " on " + whose;
+    if (whose == member_) found_.difference += " before it restarted or loaded a snapshot";
   }
 
   static constexpr std::size_t kept_samples = 256;
@@ -128,7 +142,7 @@ class service_observer : public replicated::detail::machine_observer {
   service_findings& found_;
   const std::string member_;
   const replicated::detail::service_rules& rules_;
-  const std::string shape_ = rules_.own().text();
+  const std::string shape_ = rules_.own().find(part::state) ? text_of(rules_.own().find(part::state)->value) : "";
   const bool compares_;
   std::pair<index_t, std::uint64_t> last_;  // the last command
 };
@@ -145,8 +159,9 @@ class observer_of final : public service_observer {
  private:
   [[nodiscard]] std::optional<std::string> encoded_state() const override {
     if constexpr (!replicated::detail::has_snapshots<typename Service::state_type>) {
-      const bool is_upgraded = machine_.effective().version == machine_.own().version;
-      if (is_upgraded && !machine_.smaller(replicated::detail::service_part::state))
+      const bool has_its_type = !replicated::detail::migrates<typename Service::state_type> ||
+                                machine_.effective().version == machine_.own().version;
+      if (has_its_type && !machine_.smaller(replicated::detail::service_part::state))
         return std::string(as_text(value_bytes(machine_.state()).view()));
     }
     return std::nullopt;

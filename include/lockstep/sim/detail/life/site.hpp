@@ -149,7 +149,7 @@ class site {
     for (duration pause = 50ms;; pause = std::min<duration>(2 * pause, 500ms)) {
       const std::string objection = attempt();
       if (objection.empty()) return;
-      if (now() > end) give_up(what + ": " + objection);
+      if (now() > end) give_up(std::string(what).append(": ").append(objection));
       if (now() > helped_at + 10s) {
         look_after_members();
         help_with_promotion();
