@@ -34,7 +34,7 @@ std::vector<std::string> likely_scenarios(std::string_view block) {
   if (block == "raft") order = {"raft_core", "raft_snapshots", "raft"};
   if (block == "upkeep") order = {"raft_upkeep"};
   if (block == "history" || block == "load" || block == "access") order = {"lifetime"};
-  if (block == "engine") order = {"lifetime_shipping", "lifetime_sequencer"};
+  if (block == "engine") order = {"lifetime_shipping", "engine_shipping"};
   if (block == "chain") order = {"lifetime_chain"};
   if (block == "host") order = {"sharded_kv"};
   if (block == "sequencer") order = {"sequencer_core", "repair", "sequencer"};

@@ -28,6 +28,15 @@ struct visits {
     co_await client.apply(soon);
   }
 
+  // Snapshots then read the state in pieces, between commands.
+  static awaitable<void> grow(sim::env& env, replicated::cluster group) {
+    typename first::template client<sim::env> client(env, group);
+    const tally::grow bulk;
+    co_await client.apply(bulk);
+    co_await client.close();
+    co_await sleep_for(env, 1000h);
+  }
+
   static void play(sim::simulation& run) {
     const auto total = std::make_shared<std::uint64_t>();
     const auto life = std::make_shared<sim::service_life<first>>(
@@ -35,7 +44,16 @@ struct visits {
     run.keep(life);
     if constexpr (std::same_as<typename first::engine_options, shipping::member_options>)
       life->group().template options<first>().min_followers = run.random("options").below(3);
-    draw_slow_links(run);
+    if (run.random("large state").chance(0.2)) {
+      if constexpr (!std::same_as<typename first::engine_options, raft::node_options>) {
+        compaction_options& snapshots = life->group().template options<first>().snapshots;
+        snapshots = compaction_options();
+        snapshots.snapshot_after_records = 50;
+      }
+      run.add("grower", [&group = life->group()](sim::env& env) { return grow(env, group.cluster()); });
+    } else {
+      draw_slow_links(run);
+    }
     life->add_step("upgrade", [&run, &group = life->group()] {
       group.template upgrade<tally::service<Engine, 1>>(3s);
       run.in().run_for(5s);
