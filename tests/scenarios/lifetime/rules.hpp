@@ -183,7 +183,8 @@ inline void lose_successor(site& in) {
   }
   (void)in.begin_transfer(lost, /*forces=*/in.random.chance(0.4), unheard);
   in.pass(unheard - up_to(in.random, 1s));
-  in.enemy.strike(lost, static_cast<blow>(in.random.below(4)), up_to(in.random, 20s));
+  const auto fate = static_cast<blow>(in.random.below(4));
+  in.enemy.strike(lost, fate, up_to(in.random, 20s));
   in.dawdle(5s);
   if (in.random.chance(0.7)) (void)in.transfer(*all.back(), /*forces=*/in.random.chance(0.3));
 }

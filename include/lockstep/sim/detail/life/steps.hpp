@@ -95,7 +95,10 @@ inline void fail_over(site& in) {
 inline void move_lead(site& in) {
   if (in.acknowledges_alone()) in.warn_of_loss();
   const site::machines others = by_unfitness(in, leader_or_any(in));
-  if (in.random.chance(0.3)) in.enemy.strike(*in.voters().front(), blow::stalled_disk, up_to(in.random, 1s));
+  if (in.random.chance(0.3)) {
+    machine& slow = *in.voters().front();
+    in.enemy.strike(slow, blow::stalled_disk, up_to(in.random, 1s));
+  }
   (void)in.transfer(*others.front());
 }
 
