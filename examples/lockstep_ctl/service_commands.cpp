@@ -203,6 +203,7 @@ awaitable<void> service_commands::watch() {
     } else {
       line["gap"] = true;
     }
+    line["resume_after"] = next.resume_after;
     examples::write_out(examples::json_text(line) + "\n");
     examples::flush_out();
   }

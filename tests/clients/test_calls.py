@@ -4,6 +4,7 @@ import math
 import os
 import re
 import signal
+import struct
 from dataclasses import make_dataclass
 from datetime import timedelta
 from unittest import mock
@@ -231,6 +232,16 @@ print(it.apply('add', who='ann', amount=100)['now'], it.session == before)
         self.assertEqual([next(everything).topic for _ in range(11)], ["ann"] + ["bob", "ann"] * 5)
         client.close()
         self.assertEqual(list(everything), [])
+
+    def test_a_watch_resumes_before_a_record_until_its_last_change(self) -> None:
+        self.found(1)
+        client = self.client()
+        client.apply("add", who="ann", amount=1)
+        watch = client.watch()
+        body = struct.pack("<qI", 1, 0)
+        changes = [struct.pack("<BQII", 0, index, 0, len(body)) + body for index in (7, 7, 8)]
+        watch._add(struct.pack("<BQ", 1, 5) + b"".join(changes) + struct.pack("<BQ", 2, 8), 0)
+        self.assertEqual([next(watch).resume_after for _ in range(4)], [5, 6, 7, 8])
 
     def test_another_cluster_refuses_at_once(self) -> None:
         self.found(1)

@@ -104,7 +104,8 @@ class Ctl(GroupCase):
         for who in "bob", "ann":
             self.answer("apply", "add", json.dumps({"who": who, "amount": 1}))
         change = lines(2)[1]
-        self.assertEqual(change, {"index": change["index"], "topic": "ann", "change": {"now": 1, "memo": "none"}})
+        positions = {"index": change["index"], "resume_after": change["index"]}
+        self.assertEqual(change, {**positions, "topic": "ann", "change": {"now": 1, "memo": "none"}})
         watching.terminate()
         watching.wait()
 

@@ -25,9 +25,12 @@ _POLL_SECONDS = 0.5  # so that it notices a closed client
 
 @dataclass(frozen=True)
 class Change:
+    """A watch that starts after `resume_after` may repeat changes of this record, but misses none."""
+
     index: int  # of the record, which may have published several
     topic: str
     value: Any
+    resume_after: int = field(default=0, compare=False, repr=False)  # index - 1 while the record has further changes
 
 
 @dataclass(frozen=True)
@@ -36,12 +39,18 @@ class Gap:
 
     index: int
 
+    @property
+    def resume_after(self) -> int:
+        """As in Change. Store it once the state is read."""
+        return self.index
+
 
 @dataclass(frozen=True)
 class _Undecoded:
     index: int
     topic: str
     data: Bytes
+    resume_after: int
 
 
 @dataclass(frozen=True)
@@ -86,7 +95,7 @@ class Watch:
             self.close()
 
     def __reduce__(self) -> str:
-        raise TypeError("a watch cannot be pickled: pass its client and the last index")
+        raise TypeError("a watch cannot be pickled: pass its client and the last resume_after")
 
     def close(self) -> None:
         """Ends the iteration, also on another thread."""
@@ -153,7 +162,7 @@ class Watch:
             value = announced.decode(service, lambda types: types.change, change.data, deadline)
         except Mismatch as error:
             raise Refused(f"cannot decode a change of record {change.index}: {error}") from None
-        return Change(change.index, change.topic, value)
+        return Change(change.index, change.topic, value, change.resume_after)
 
     def _add(self, item: Bytes, group: int) -> None:
         found = self._batch.events.copy()
@@ -165,7 +174,9 @@ class Watch:
                 if kind == _CHANGE:
                     topic, at = _text_at(item, at)
                     body, at = _text_at(item, at)
-                    found.append(_Undecoded(record, str(topic, "utf-8", "surrogateescape"), body))
+                    has_more = item[at : at + 9] == struct.pack("<BQ", _CHANGE, record)
+                    resume_after = record - 1 if has_more else record
+                    found.append(_Undecoded(record, str(topic, "utf-8", "surrogateescape"), body, resume_after))
                 elif kind == _GAP:
                     found.append(Gap(record))
                 elif kind != _PROGRESS:

@@ -1,22 +1,43 @@
 // A watch of the changes that this process applies.
 #pragma once
 
+#include "lockstep/base/values.hpp"
 #include "lockstep/env/timed_waits.hpp"
 #include "lockstep/state/change_feed.hpp"
 
 #include <memory>
 #include <optional>
 #include <string>
+#include <tuple>
 #include <utility>
 
 namespace lockstep::replicated {
 
-/// One event of a watch: a change or a gap.
+/// One event of a watch: a change or a gap. A structured binding takes its `index` and its `change`.
 template <class Change>
 struct watched {
-  index_t index = 0;  ///< of the record that made the change
+  index_t index = 0;  ///< of the record that made the change; all changes of one record share it
   /// Empty at a gap: changes up to `index` may be missing, so read the state again. Later changes follow.
   std::optional<Change> change;
+  /// Store this once the event is handled, and start the next watch after it. That may repeat changes of one record,
+  /// but misses none. It is `index - 1` while this watch has further changes of the record, and otherwise `index`.
+  index_t resume_after = index;
+
+  /// For structured bindings.
+  template <std::size_t Place>
+  auto& get() & noexcept {
+    return std::get<Place>(std::tie(index, change));
+  }
+  /// For structured bindings.
+  template <std::size_t Place>
+  const auto& get() const& noexcept {
+    return std::get<Place>(std::tie(index, change));
+  }
+  /// For structured bindings.
+  template <std::size_t Place>
+  auto&& get() && noexcept {
+    return std::move(get<Place>());
+  }
 };
 
 /// Waits for the changes in a change_feed of this process.
@@ -62,7 +83,10 @@ awaitable<watched<published_change>> basic_feed_watch<Env>::next() {
   for (;;) {
     while (batch_ && used_ < batch_->changes.size()) {
       const published_change& change = batch_->changes[used_++];
-      if (reader_.wants(change)) co_return watched<published_change>{batch_->index, change};
+      if (!reader_.wants(change)) continue;
+      while (used_ < batch_->changes.size() && !reader_.wants(batch_->changes[used_])) ++used_;
+      const bool is_last = used_ == batch_->changes.size();
+      co_return watched<published_change>{batch_->index, change, is_last ? batch_->index : batch_->index - 1};
     }
     batch_ = co_await next_batch(time_point::max());
     used_ = 0;
@@ -82,3 +106,28 @@ awaitable<std::shared_ptr<const change_batch>> basic_feed_watch<Env>::next_batch
 }
 
 }  // namespace lockstep::replicated
+
+/// A structured binding of an event has two names.
+template <class Change>
+struct std::tuple_size<lockstep::replicated::watched<Change>> : std::integral_constant<std::size_t, 2> {};
+/// The types of these two.
+template <std::size_t Place, class Change>
+struct std::tuple_element<Place, lockstep::replicated::watched<Change>>
+    : std::tuple_element<Place, std::tuple<lockstep::index_t, std::optional<Change>>> {};
+
+/// An event is encoded as a struct of its `index` and its `change`.
+template <class Change>
+struct lockstep::value_as<lockstep::replicated::watched<Change>> {
+  /// Stands for the event in the encoding.
+  struct fields {
+    index_t index = 0;
+    std::optional<Change> change;
+  };
+  /// Leaves `resume_after` out.
+  static fields to(const replicated::watched<Change>& event) { return {event.index, event.change}; }
+  /// Takes a change for one that is not its record's last.
+  static replicated::watched<Change> from(fields got) {
+    const index_t resume_after = got.change && got.index != 0 ? got.index - 1 : got.index;
+    return {got.index, std::move(got.change), resume_after};
+  }
+};

@@ -104,6 +104,7 @@ class typed_watch {
     const watched<published_change> raw = co_await all_.next();
     watched<Change> next;
     next.index = raw.index;
+    next.resume_after = raw.resume_after;
     if (raw.change) {
       next.change = read_known_fields<Change>(as_bytes(raw.change->body), own_);
       if (!next.change) throw system_error(errc::malformed, "cannot decode a change of a service's state");

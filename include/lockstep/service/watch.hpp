@@ -38,6 +38,8 @@ class typed_watch;
 /// It also reports one if it resumes in another group. In a group from raft::restore_group() or raft::recover_group(),
 /// a watch from a given index begins with a gap, unless that is the index of its client's last read.
 ///
+/// To continue in another process, store watched::resume_after, not the index, which several changes may share.
+///
 /// A watch may outlive its client, but the client's close() ends it.
 ///
 /// Thread safety: none; use it on the environment's executor only.
@@ -153,6 +155,10 @@ std::optional<watched<published_change>> basic_watch<Env>::take() {
   asked_.after = event.index;
   if (std::exchange(group_, served_by_) != served_by_ && served_by_ == check_.group()) check_.note_service();
   item_ = from.rest();
+  field_reader following(item_);
+  const bool has_more = !item_.empty() && watch_item{following.number<std::uint8_t>()} == watch_item::change &&
+                        following.number<std::uint64_t>() == event.index;
+  event.resume_after = has_more ? event.index - 1 : event.index;
   return kind == watch_item::progress ? std::nullopt : std::optional(std::move(event));
 }
 
