@@ -51,6 +51,25 @@ expect 'error: .*needs a public .Answer apply('
 expect 'error: .*needs a public .Answer read('
 expect 'error: .*apply() cannot be a coroutine'
 
+cat >"$scratch/unserved.cpp" <<'END'
+#include "lockstep/service/detail/machine.hpp"
+using namespace lockstep;
+struct served { int n; };
+struct forgotten { int n; };
+struct announced { int n; };
+struct state {
+  void apply(const served&, const raft::context&);
+  void apply(const forgotten&);
+  void apply(const announced&, const raft::context&, raft::publisher<int>&);
+};
+auto size = sizeof(raft::detail::typed_machine<state, served, raft::numbered<5, forgotten>, announced>);
+END
+output=$("${compile[@]}" "$scratch/unserved.cpp" 2>&1) && fail "a request without a function compiles"
+expect 'error: .*has no apply(.* for this request'
+expect 'require_served.*\(<state, \|Request = \)forgotten'
+expect 'error: .*the state needs .using change = Change;'
+expect 'require_served.*\(<state, \|Request = \)announced'
+
 cat >"$scratch/start.cpp" <<'END'
 #include "lockstep/service/detail/machine.hpp"
 #include <cstdio>

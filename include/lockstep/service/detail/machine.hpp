@@ -34,10 +34,7 @@ class typed_machine : public service_rules {
   using list = request_list<Entries...>;
 
  public:
-  static_assert(
-      (is_served<State, Entries> && ...),
-      "the state has no apply(const Request&, const raft::context&) and no read(const Request&) const for one "
-      "of the requests");
+  static_assert((require_served<State, typename listed<Entries>::type>() && ...));
   static_assert(!stored_machine<State> || has_snapshots<State>, "a state on disk needs snapshot() and restore() too");
   static_assert(!has_timers<State> || has_next_deadline<State>,
                 "on_deadline() needs `std::optional<raft::log_time> next_deadline() const` beside it");

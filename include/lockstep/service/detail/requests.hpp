@@ -159,9 +159,30 @@ struct listed<retired<Number, Request>> : listed<numbered<Number, Request>> {
   static constexpr bool is_retired = true;
 };
 
-template <class State, class Entry>
-concept is_served = std::is_void_v<typename listed<Entry>::type> || applies<State, typename listed<Entry>::type> ||
-    reads<State, typename listed<Entry>::type>;
+template <class State, class Request>
+concept is_served = std::is_void_v<Request> || applies<State, Request> || reads<State, Request>;
+
+struct any_publisher {
+  template <class Change>
+  operator publisher<Change>&() const;  // NOLINT(google-explicit-constructor)
+};
+template <class State, class Request>
+concept takes_some_publisher = requires(State& state, const Request& request, const context& now) {
+  state.apply(request, now, any_publisher());
+};
+
+/// One instantiation for each request, so that the compiler's error names the request.
+template <class State, class Request>
+constexpr bool require_served() {
+  if constexpr (!is_served<State, Request>) {
+    static_assert(!takes_some_publisher<State, Request>,
+                  "apply() takes a raft::publisher<Change>&, so the state needs `using change = Change;`");
+    static_assert(is_served<State, Request> || takes_some_publisher<State, Request>,
+                  "the state has no apply(const Request&, const raft::context&) and no read(const Request&) const for "
+                  "this request");
+  }
+  return true;
+}
 
 template <class... Entries>
 struct request_list {
