@@ -26,6 +26,9 @@ struct log_clock {
 using log_time = log_clock::time_point;
 
 /// The circumstances of a request, which the state gets along with it.
+///
+/// A read has no record. Its `session` is 0, and `at` is the last applied position. Its `time` is what the serving
+/// member's clock shows now: never before the last record's, but a later read or record may have an earlier one.
 struct context {
   session_id session = 0;  ///< the client's session
   log_time time;           ///< the same on every member; never goes back

@@ -64,6 +64,7 @@ struct engine_status {
   index_t members_index = 0;        ///< changes with the members
   std::uint64_t announcements = 0;  ///< changes with their announcements
   group_id history = 0;             ///< the service layer names it in a record; 0: that is up to the engine
+  index_t index_base = 0;           ///< `applied` and last_index() exceed the indexes that the machine sees by this
   bool has_predecessor = false;     ///< the group was restored from another one, and uses its indexes again
 };
 
@@ -113,6 +114,8 @@ class basic_engine {
   [[nodiscard]] virtual bool is_removed() const { return false; }
   /// Why a read would only wait here. Empty: it may succeed.
   [[nodiscard]] virtual std::string why_stalled() const { return {}; }
+  /// The log time that this member's clock shows at `now`, on a follower too. 0: it is not known.
+  [[nodiscard]] virtual std::uint64_t shown_time_ns(time_point /*now*/) const { return 0; }
   /// Called after each change, before the service layer acts on it.
   virtual void look() {}
 

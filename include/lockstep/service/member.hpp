@@ -27,6 +27,9 @@
 
 namespace lockstep::replicated {
 
+template <environment Env, class Service>
+class service_member;
+
 /// A state machine that answers queries without a log record.
 template <class M>
 concept readable_machine = requires(M& machine, bytes_view query, byte_buffer& answer) {
@@ -143,6 +146,9 @@ class basic_serving_member : basic_leader_route<Env> {
   [[nodiscard]] basic_feed_watch<Env> watch_feed(std::string topic);
 
  private:
+  template <environment, class>
+  friend class service_member;
+
   using intake_pass = typename lockstep::detail::leader_intake<Env>::pass;
   using seat = typename request_batches<Env>::seat;
   enum class sent_by : std::uint8_t { single_calls, this_member, remote };
@@ -177,6 +183,8 @@ class basic_serving_member : basic_leader_route<Env> {
   void serve_clients();
   awaitable<void> answer_as_leader(std::uint32_t method, const rpc_request& in, rpc_reply& out);
   awaitable<void> answer_read(const rpc_request& in, rpc_reply& out);
+  void set_read_context();
+  void read_state(bytes_view query, byte_buffer& answer);
   void answer_from_state(const rpc_request& in, rpc_reply& out);
   bool begin_answer_from_state(rpc_reply& out);
   awaitable<void> answer_watch(std::uint32_t method, const rpc_request& in, rpc_item_writer& out);

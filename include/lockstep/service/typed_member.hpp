@@ -131,6 +131,7 @@ class service_member {
     if constexpr (engine::followers_read) {
       const error_code late = co_await member_->read_barrier(limit);
       if (late) throw call_error(late, late.message(), call_effect::not_applied);
+      member_->set_read_context();
       co_return machine_.answer_to(request);
     } else {
       auto asking = typed::template call<detail::read_answer<state_type, Request>>(

@@ -99,6 +99,7 @@ std::size_t basic_serving_member<Env>::count_admitted(std::span<const bytes_view
 template <environment Env>
 std::size_t basic_serving_member<Env>::read_many(sent_by origin, std::span<const bytes_view> queries,
                                                  batch_answers& answers) {
+  set_read_context();
   constexpr std::size_t most_bytes = std::size_t{1} << 20;
   if (!engine_->status().has_state) return 0;
   position at;

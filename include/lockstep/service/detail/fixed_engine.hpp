@@ -32,6 +32,7 @@ class fixed_engine : public basic_engine<Env>, keepalive_log {
   }
   [[nodiscard]] const std::map<node_id, std::string>& addresses() const final { return addresses_; }
   [[nodiscard]] std::vector<announcement> announcements() const final { return peers_.announcements(); }
+  [[nodiscard]] std::uint64_t shown_time_ns(time_point now) const final { return checked().clock().read(now); }
   void look() final {
     if (is_settled()) keepalives_.look(shifted(checked().at()).index);
   }

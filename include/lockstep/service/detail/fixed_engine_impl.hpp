@@ -88,6 +88,7 @@ engine_status fixed_engine<Env>::status() const {
   made.leader = has_stopped_ ? 0 : now.leader;
   made.term = now.term;
   made.applied = shifted(checked().at());
+  made.index_base = machine_.table->id_base();
   made.has_state = now.has_state && !has_stopped_;
   made.is_established = now.leader == id_ && now.tenure == established_in_ && made.has_state;
   made.has_stopped = has_stopped_;

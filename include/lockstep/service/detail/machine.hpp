@@ -190,10 +190,11 @@ class typed_machine : public service_rules {
   }
   template <class Request>
   decltype(auto) answer_to(const Request& asked) const {
+    read_context_ = context_of(entry{read_at, read_time_ns, {}, 0});
     if constexpr (previous_reads<State, Request>) {
-      if (is_before_migration()) return std::as_const(*previous_.value).read(asked);
+      if (is_before_migration()) return read_from(std::as_const(*previous_.value), asked, read_context_);
     }
-    return state().read(asked);
+    return read_from(state(), asked, read_context_);
   }
 
  private:
@@ -435,6 +436,7 @@ class typed_machine : public service_rules {
   State& state_;
   previous_state<State> previous_;
   mutable std::unique_ptr<State> initial_;  // kept for a new group while state_ is a migrated copy
+  mutable context read_context_;            // read() may return a reference into it
   change_feed feed_;
   publisher_of<State> out_{feed_, *this};
   publisher_of<typename previous_state<State>::type> previous_out_{feed_, *this};

@@ -282,7 +282,7 @@ awaitable<group_answer> basic_serving_member<Env>::execute_read(bytes_view query
   const error_code late = co_await read_barrier(limit);
   group_answer answer = detail::answer_of_node(late);
   answer.at = engine_->status().applied;
-  if (answer.ok()) machine_.read(query, answer.result);
+  if (answer.ok()) read_state(query, answer.result);
   co_return answer;
 }
 
@@ -436,9 +436,24 @@ awaitable<void> basic_serving_member<Env>::answer_read(const rpc_request& in, rp
 }
 
 template <environment Env>
+void basic_serving_member<Env>::set_read_context() {
+  if (!machine_.service) return;
+  const engine_status now = engine_->status();
+  machine_.service->read_at = now.applied;
+  machine_.service->read_at.index -= now.index_base;
+  machine_.service->read_time_ns = std::max(machine_.table->time_ns(), engine_->shown_time_ns(this->env().now()));
+}
+
+template <environment Env>
+void basic_serving_member<Env>::read_state(bytes_view query, byte_buffer& answer) {
+  set_read_context();
+  machine_.read(query, answer);
+}
+
+template <environment Env>
 void basic_serving_member<Env>::answer_from_state(const rpc_request& in, rpc_reply& out) {
   if (!machine_.read) return out.fail(refused_request, "this group's state machine answers commands only");
-  if (begin_answer_from_state(out)) machine_.read(in.arguments, out.body());
+  if (begin_answer_from_state(out)) read_state(in.arguments, out.body());
 }
 
 /// Writes the position of the state. @return false if the call has failed instead.

@@ -25,9 +25,9 @@ struct previous_state<State> {
 };
 
 template <class State, class Request>
-concept previous_reads = migrates<State> &&
-    requires(const typename State::previous& old, const State& state, const Request& asked) {
-  { old.read(asked) } -> std::same_as<decltype(state.read(asked))>;
+concept previous_reads = migrates<State> && reads<typename State::previous, Request> &&
+    requires(const typename State::previous& old, const State& state, const Request& asked, const context& now) {
+  { read_from(old, asked, now) } -> std::same_as<decltype(read_from(state, asked, now))>;
 };
 
 template <class State>

@@ -47,9 +47,16 @@ template <class State, class Request>
 concept applies = applies_silently<State, Request> || applies_and_publishes<State, Request>;
 
 template <class State, class Request>
-concept reads = requires(const State& state, const Request& request) {
+concept reads_plainly = requires(const State& state, const Request& request) {
   state.read(request);
 };
+template <class State, class Request>
+concept reads_in_context =
+    !reads_plainly<State, Request> && requires(const State& state, const Request& request, const context& now) {
+  state.read(request, now);
+};
+template <class State, class Request>
+concept reads = reads_plainly<State, Request> || reads_in_context<State, Request>;
 
 template <class T>
 inline constexpr bool is_awaitable = false;
@@ -77,17 +84,24 @@ template <class State, class Request>
 using applied_answer = std::remove_cvref_t<decltype(apply_to(std::declval<State&>(), std::declval<const Request&>(),
                                                              context(), std::declval<publisher_of<State>&>()))>;
 template <class State, class Request>
-decltype(auto) read_from(const State& state, const Request& request) {
+decltype(auto) read_from(const State& state, const Request& request, [[maybe_unused]] const context& now) {
   static_assert(reads<State, Request> || !applies<State, Request>,
                 "the state has no read() for this request: use apply()");
   static_assert(reads<State, Request> || applies<State, Request>,
                 "the state needs a public `Answer read(const Request&) const` for this request");
-  static_assert(!is_awaitable<decltype(state.read(request))>, "read() cannot be a coroutine: return the answer itself");
-  return state.read(request);
+  if constexpr (reads_in_context<State, Request>) {
+    static_assert(!is_awaitable<decltype(state.read(request, now))>,
+                  "read() cannot be a coroutine: return the answer itself");
+    return state.read(request, now);
+  } else {
+    static_assert(!is_awaitable<decltype(state.read(request))>,
+                  "read() cannot be a coroutine: return the answer itself");
+    return state.read(request);
+  }
 }
 template <class State, class Request>
 using read_answer =
-    std::remove_cvref_t<decltype(read_from(std::declval<const State&>(), std::declval<const Request&>()))>;
+    std::remove_cvref_t<decltype(read_from(std::declval<const State&>(), std::declval<const Request&>(), context()))>;
 
 template <class State>
 concept has_snapshots = requires(State& state, snapshot_sink& to, snapshot_source& from) {

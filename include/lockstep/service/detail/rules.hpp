@@ -5,6 +5,7 @@
 // versions make the same bytes, and the new fields of the state begin at one record on all of them.
 #pragma once
 
+#include "lockstep/base/ids.hpp"
 #include "lockstep/service/service_shape.hpp"
 
 #include <cstdint>
@@ -56,6 +57,8 @@ class service_rules {
 
   std::vector<index_t> rejected_records;  ///< see member_options
   index_t unsaved_upgrade = 0;  ///< the record that has raised the version, until the member asks for a snapshot
+  position read_at;             ///< the member sets these two before each read
+  std::uint64_t read_time_ns = 0;
   [[nodiscard]] unsigned version() const noexcept { return version_; }
 
  protected:

@@ -40,6 +40,7 @@ class member_engine final : public basic_engine<Env>, replicated::detail::keepal
   [[nodiscard]] std::string why_stalled() const override {
     return node_.is_stalled() ? node_.status().trouble : std::string();
   }
+  [[nodiscard]] std::uint64_t shown_time_ns(time_point now) const override { return node_.node_.clock().read(now); }
   void look() override;
 
   [[nodiscard]] std::uint64_t log_time_ns(time_point now) override { return node_.node_.clock().time_at(now); }
