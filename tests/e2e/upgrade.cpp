@@ -192,8 +192,9 @@ TEST_F(upgrade, service_node_by_node_while_old_and_new_clients_write) {
     const run_result compared =
         run({today("lockstep-ctl"), "--cluster", "locks", "--endpoints", "unix:1.socket", "verify"}, {}, 60s, here);
     EXPECT_EQ(compared.code, 0) << compared.out << compared.err;
+  } else {
+    for (int id = 1; id <= 3; ++id) (void)nodes[id]->err().wait_for("the group has agreed on the types of version 0");
   }
-  for (int id = 1; id <= 3; ++id) (void)nodes[id]->err().wait_for("the group has agreed on the types of version 0");
   clients.wait_for(2);  // the upgrade is final once a session opens with all members connected
 
   stop(nodes[3]);

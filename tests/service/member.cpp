@@ -106,6 +106,20 @@ TEST_P(service_object, takes_the_users_state_and_serves_local_calls_on_any_membe
   EXPECT_EQ(get(on_member(all[2], [](auto& self) { return self.check_state(30s); }), all[2].env), error_code());
 }
 
+TEST_P(service_object, reports_the_agreed_types_once_and_not_after_a_restart) {
+  open({1, 2, 3});
+  const auto restart_silently = [this] {
+    for (auto& [id, at] : all) at.events.clear();
+    for (const node_id id : {1U, 2U, 3U}) open({id});
+    for (const node_id id : {1U, 2U, 3U}) EXPECT_THAT(events_of(id), Not(HasSubstr("has agreed"))) << id;
+  };
+  for (const node_id id : {1U, 2U, 3U}) EXPECT_THAT(events_of(id), HasSubstr("has agreed")) << id;
+  restart_silently();
+  auto client = client_of<v1::service>();
+  ASSERT_TRUE(get(client.untyped().ask(snapshot_method, {}, 5s)).ok());
+  restart_silently();
+}
+
 TEST_P(service_object, its_work_runs_only_while_it_leads) {
   open({1, 2, 3});
   auto client = client_of<v1::service>();

@@ -133,7 +133,7 @@ class basic_engine {
   /// applied, as service/batch_format.hpp specifies. @return how many it has taken.
   virtual awaitable<std::size_t> propose_many(std::span<const bytes_view> records, byte_buffer& results,
                                               duration limit) = 0;
-  /// The index after which the next record is appended.
+  /// The index after which the next record is appended. Each member is also asked before run().
   [[nodiscard]] virtual index_t last_index() const = 0;
   /// Waits until a read of the machine is linearizable.
   /// @param may_refer  the caller has other members to try, so this may give up early.

@@ -212,6 +212,7 @@ class basic_serving_member : basic_leader_route<Env> {
   const std::unique_ptr<basic_engine<Env>> engine_;
   detail::member_leading<Env> leading_;
   std::string reported_shape_, reported_block_;
+  index_t replays_up_to_ = 0;  // the end of the log when run() began
   time_point next_report_{};
   std::list<std::function<awaitable<void>()>> leaders_work_;
   rpc_service service_;

@@ -70,8 +70,13 @@ class session_table {
   session_status close(const close_session& request);
   /// From now on each session keeps the limits that it was opened with, and none is evicted. Idempotent.
   void keep_own_limits();
-  /// Stores the text that the group has agreed on. @pre has_own_limits()
-  void agree(std::string_view text) { agreed_ = text; }
+  /// Stores the text that the group has agreed on in the record `index`. @pre has_own_limits()
+  void agree(std::string_view text, index_t index = 0) {
+    agreed_ = text;
+    agreed_at_ = index;
+  }
+  /// That record. It is not encoded, so a decoded table has 0.
+  [[nodiscard]] index_t agreed_at() const noexcept { return agreed_at_; }
   /// Takes the place of advance().
   /// From now on ids count from `id_base`, unless the table belongs to `group` already. The sessions of another group
   /// can no longer be used. They end after a whole expiry, by when their clients have given them up.
@@ -197,6 +202,7 @@ class session_table {
   bool has_own_limits_ = false;
   std::set<std::pair<std::uint64_t, session_id>> by_expiry_;
   std::string agreed_;
+  index_t agreed_at_ = 0;
   std::uint32_t group_ = 0;
   std::uint64_t id_base_ = 0;
   index_t lost_before_ = 0;  // a session that was last used before this entry belongs to an earlier group

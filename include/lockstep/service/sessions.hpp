@@ -172,7 +172,7 @@ void sessions<Machine>::apply_leader_request(const entry& next, byte_buffer& res
   advance(next);
   if (is_grace) table_.promise_grace(text.back() == 1 ? next.at.epoch : 0);
   if (is_upgrade) {
-    table_.agree(text.substr(detail::upgrade_request.size()));
+    table_.agree(text.substr(detail::upgrade_request.size()), next.at.index);
     if constexpr (detail::service_machine<Machine>) {
       machine_.upgrade(table_.agreed(), entry{next.at, table_.time_ns(), {}, 0});
     }

@@ -74,6 +74,7 @@ void basic_serving_member<Env>::serve_on(basic_server<Env>& port) {
 
 template <environment Env>
 awaitable<void> basic_serving_member<Env>::run() {
+  replays_up_to_ = engine_->last_index() - engine_->status().index_base;
   task_group running(this->env().get_executor());
   running.spawn(engine_->run());
   running.spawn(follow_node(running));
@@ -127,7 +128,10 @@ time_point basic_serving_member<Env>::report_events(bool is_urgent) {
     lockstep::detail::report_event(options_.on_event, member_event::about::refusal, true, blocked);
   }
   const std::string& agreed = machine_.table->agreed();
-  if (std::exchange(reported_shape_, agreed) != agreed && !agreed.empty()) {
+  const index_t agreed_at = machine_.table->agreed_at();  // 0: it came with a snapshot
+  const bool is_replayed =
+      agreed_at != 0 ? agreed_at <= replays_up_to_ : reported_shape_.empty() && replays_up_to_ != 0;
+  if (std::exchange(reported_shape_, agreed) != agreed && !agreed.empty() && !is_replayed) {
     lockstep::detail::report_event(options_.on_event, member_event::about::upgrade, false,
                                    "the group has agreed on the types of " + agreed.substr(0, agreed.find('\n')));
   }
