@@ -7,6 +7,7 @@
 #include "lockstep/election/codec.hpp"
 #include "lockstep/election/core.hpp"
 #include "lockstep/election/failure_detector.hpp"
+#include "lockstep/env/detail/no_listener.hpp"
 #include "lockstep/flow/detail/stall.hpp"
 #include "lockstep/rpc/mesh.hpp"
 #include "lockstep/storage/node_directory.hpp"
@@ -309,12 +310,12 @@ void basic_elector<Env>::on_frame(node_id from, const frame_view& frame) {
   post([this, of = *received]() -> const effects& { return core_->receive(of, clock()); });
 }
 
-// A refused connection means that the process has ended. Any other error may be the network's, perhaps in one direction
-// only, so it is left to the failure detector.
+// A refused connection or a missing socket file means that the process has ended. Any other error may be the network's,
+// perhaps in one direction only, so it is left to the failure detector.
 template <environment Env>
 void basic_elector<Env>::on_connection(const mesh_event& event) {
   const bool is_up = event.is == mesh_event::what::connected;
-  if (event.node == 0 || (!is_up && event.error != asio::error::connection_refused)) return;
+  if (event.node == 0 || (!is_up && !lockstep::detail::shows_no_listener(event.error, event.where))) return;
   post([this, id = event.node, is_up]() -> const effects& {
     return is_up ? core_->connected(id, clock()) : core_->disconnected(id, clock());
   });

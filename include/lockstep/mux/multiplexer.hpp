@@ -4,6 +4,7 @@
 #include "lockstep/async/close_once.hpp"
 #include "lockstep/async/gate.hpp"
 #include "lockstep/async/task_group.hpp"
+#include "lockstep/env/detail/no_listener.hpp"
 #include "lockstep/frame/channel.hpp"
 #include "lockstep/frame/detail/connect.hpp"
 #include "lockstep/mux/lane.hpp"
@@ -251,8 +252,9 @@ awaitable<void> basic_multiplexer<Env>::probe(std::shared_ptr<wire> lost) {
   try {
     (void)co_await env_.connect(*other.where, options_.connect_timeout);
   } catch (const system_error& error) {
-    if (error.code() != asio::error::connection_refused || !other.current.expired()) co_return;
-    for (const inbox& each : lanes_) each->push({wire_event::what::refused, lost, {}, error.code()});
+    if (!other.where || !lockstep::detail::shows_no_listener(error.code(), *other.where) || !other.current.expired())
+      co_return;
+    for (const inbox& each : lanes_) each->push({wire_event::what::refused, lost, {}, asio::error::connection_refused});
   }
 }
 

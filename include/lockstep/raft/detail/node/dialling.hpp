@@ -1,6 +1,7 @@
 // node_links: dials the other members, and finds out which node is at an address.
 #pragma once
 
+#include "lockstep/env/detail/no_listener.hpp"
 #include "lockstep/frame/detail/connect.hpp"
 #include "lockstep/raft/detail/node/links.hpp"
 #include "lockstep/rpc/backoff.hpp"
@@ -67,7 +68,11 @@ awaitable<void> node_links<Env>::dial(remote& peer) {
       if (std::exchange(peer.trouble, error.what()) != error.what()) node_.notify_changed();
       if (error.code() == errc::corrupt) node_.driver().fail(std::current_exception());  // the data to send is damaged
       if (error.code() == errc::idle_timeout) peer.abort_connections();  // the inbound ones may be dead too
-      if (error.code() == asio::error::connection_refused && peer.connections.empty()) report_refusal(peer.id);
+      const auto listed = addresses().find(peer.id);
+      address dialled;  // after the handshake, a missing file is not the socket's
+      if (!connected_at && listed != addresses().end()) dialled = address::parse(listed->second).value_or(address());
+      if (lockstep::detail::shows_no_listener(error.code(), dialled) && peer.connections.empty())
+        report_refusal(peer.id);
     }
     if (node_.stopped()) co_return;
     if (connected_at && env.now() - *connected_at >= options.reconnect_most) delays.reset();
