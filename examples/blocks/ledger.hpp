@@ -8,10 +8,9 @@ using namespace lockstep;
 template <class Env>
 awaitable<void> book_transfer(Env& env, std::string from, std::string to, std::ostream& out) {
   const std::string debit = from + " -1", credit = to + " +1";
-  const auto opened = co_await basic_append_log<Env>::open(env, "ledger");
-  if (!opened.log) throw std::runtime_error(opened.report.reason);
-  const position last = opened.log->append_all(opened.log->last().epoch, {as_bytes(debit), as_bytes(credit)});
-  co_await opened.log->durable(last.index);
+  const auto log = co_await basic_append_log<Env>::open_or_throw(env, "ledger");
+  const position last = log->append_all(log->last().epoch, {as_bytes(debit), as_bytes(credit)});
+  co_await log->durable(last.index);
   out << "records " << last.index - 1 << " and " << last.index << std::endl;
-  co_await opened.log->close();
+  co_await log->close();
 }

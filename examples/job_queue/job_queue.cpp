@@ -5,14 +5,8 @@
 #include <iostream>
 using namespace lockstep;
 
-awaitable<std::unique_ptr<append_log>> open_log(real::env& env, std::string directory) {
-  auto opened = co_await append_log::open(env, directory);
-  if (!opened.log) throw std::runtime_error(opened.report.reason);  // damaged: nothing was changed
-  co_return std::move(opened.log);
-}
-
 awaitable<void> add(real::env& env, std::string job) {
-  const auto jobs = co_await open_log(env, "jobs");
+  const auto jobs = co_await append_log::open_or_throw(env, "jobs");
   const position at = jobs->append(jobs->last().epoch, as_bytes(job));
   co_await jobs->durable(at.index);
   std::cout << "job " << at.index << '\n';
@@ -21,7 +15,7 @@ awaitable<void> add(real::env& env, std::string job) {
 
 // The result of job N is record N of a second log. Work resumes at that log's end, so no result is stored twice.
 awaitable<void> work(real::env& env) {
-  const auto results = co_await open_log(env, "results");
+  const auto results = co_await append_log::open_or_throw(env, "results");
   file_cursor jobs(env, "jobs", results->last().index + 1);  // another program writes them
   for (;;) {
     const record_batch batch = co_await jobs.next(64 * 1024);

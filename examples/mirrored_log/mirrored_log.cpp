@@ -7,12 +7,6 @@ using namespace std::chrono_literals;
 
 const address original_log("unix:original.socket");
 
-awaitable<std::unique_ptr<append_log>> open_log(real::env& env, std::string directory) {
-  auto opened = co_await append_log::open(env, directory);
-  if (!opened.log) throw std::runtime_error(opened.report.reason);  // damaged: nothing was changed
-  co_return std::move(opened.log);
-}
-
 awaitable<void> write_lines(real::env& env, append_log& log) {
   for (;;) {
     const std::string line = "line " + std::to_string(log.last().index + 1);
@@ -22,7 +16,7 @@ awaitable<void> write_lines(real::env& env, append_log& log) {
 }
 
 awaitable<void> original(real::env& env) {
-  const auto log = co_await open_log(env, "original");
+  const auto log = co_await append_log::open_or_throw(env, "original");
   catchup_source source(env, *log);
   task_group running(env.get_executor());
   running.spawn(serve(env, original_log, served_as("log", source)));
@@ -39,7 +33,7 @@ awaitable<void> print(append_log& log) {
 }
 
 awaitable<void> copy(real::env& env) {
-  const auto log = co_await open_log(env, "copy");
+  const auto log = co_await append_log::open_or_throw(env, "copy");
   catchup::mirror_options options;
   options.on_event = [](const member_event& event) { std::cerr << event.text << std::endl; };
   task_group running(env.get_executor());

@@ -29,17 +29,16 @@ awaitable<void> print_ticks(append_log& log, bool fails) {
 }
 
 awaitable<void> work(real::env& env, const program_arguments& given) {
-  const auto opened = co_await append_log::open(env, "ticks");
-  if (!opened.log) throw std::runtime_error(opened.report.reason);
+  const auto log = co_await append_log::open_or_throw(env, "ticks");
   co_await this_coro::throw_if_cancelled(false);  // 1. reach the end, also when cancelled
 
   task_group tasks(env.get_executor());  // 2. start the tasks
-  tasks.spawn(write_ticks(env, *opened.log));
-  tasks.spawn(print_ticks(*opened.log, !given.empty() && given[0] == "fail"));
+  tasks.spawn(write_ticks(env, *log));
+  tasks.spawn(print_ticks(*log, !given.empty() && given[0] == "fail"));
 
   first_failure failure;
   co_await failure.of(tasks.join_passing_cancellation());  // 3. wait until both have ended
-  co_await failure.of(opened.log->close());                // 4. close what they have used
+  co_await failure.of(log->close());                       // 4. close what they have used
   std::cout << "the log is closed\n" << std::flush;
   failure.rethrow();
 }

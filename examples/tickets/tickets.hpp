@@ -25,12 +25,11 @@ awaitable<void> serve(basic_append_log<Env>& log, basic_channel<Env>& visitor, b
 /// @param careless  hands tickets out before they survive a crash: a bug.
 template <class Env>
 awaitable<void> office(Env& env, std::string directory, address where, bool careless = false) {
-  auto opened = co_await basic_append_log<Env>::open(env, directory);
-  if (!opened.log) throw std::runtime_error(opened.report.reason);
+  const auto log = co_await basic_append_log<Env>::open_or_throw(env, directory);
   error_code ec;
   basic_server<Env> server(env, env.listen(where, ec), server_options());
   if (ec) throw system_error(ec, where.to_string());
-  server.on("tickets", [&](basic_channel<Env>& visitor) { return serve(*opened.log, visitor, careless); });
+  server.on("tickets", [&](basic_channel<Env>& visitor) { return serve(*log, visitor, careless); });
   co_await server.run();
 }
 

@@ -72,6 +72,20 @@ TEST(atomic_group, damage_after_its_sync_is_corruption_of_that_record) {
   EXPECT_EQ(report.first_bad, 4U);
 }
 
+TEST(atomic_group, damage_makes_open_or_throw_throw) {
+  faulty_disk disk;
+  store_segment(disk, 160);
+  store_watermark(disk, single_and_group().last);
+  disk.flip_bit(segment_path(1), page + 152);
+  log_process it(disk);
+  const auto open = [&it] { it.log = run(it.io, log_process::log_type::open_or_throw(it.env, "/log", it.options)); };
+  EXPECT_EQ(error_of(open), errc::corrupt);
+  disk.flip_bit(segment_path(1), page + 152);
+  open();
+  EXPECT_EQ(it.log->last().index, 4U);
+  it.close();
+}
+
 TEST(atomic_group, a_part_that_an_earlier_release_has_acknowledged_stays) {
   faulty_disk disk;
   store_segment(disk, 120);

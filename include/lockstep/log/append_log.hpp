@@ -82,6 +82,14 @@ class basic_append_log {
   ///   disk (is_disk_full()) the text gives the needed and the free space, and no temporary file remains.
   /// Cancellation: throws operation_aborted after the current step. The log can be opened again.
   static awaitable<open_result> open(Env& env, std::string directory, log_options options = {});
+  /// Like open(), for a program that needs no report.
+  /// @throws system_error: errc::corrupt with the reason, and nothing was changed; those of open().
+  static awaitable<std::unique_ptr<basic_append_log>> open_or_throw(Env& env, std::string directory,
+                                                                    log_options options = {}) {
+    open_result opened = co_await open(env, directory, std::move(options));
+    if (!opened.log) throw system_error(errc::corrupt, directory + ": " + opened.report.reason);
+    co_return std::move(opened.log);
+  }
 
   /// Only open() can call this.
   basic_append_log(passkey, Env& env, std::string directory, const log_options& options);
