@@ -18,5 +18,5 @@ template <class Env>
 awaitable<void> elected_job(Env& env, node_id id, std::map<node_id, address> members, std::ostream& out) {
   const auto self = co_await election::basic_member<Env>::open(env, election::member_options("job", id, members));
   self->while_leading([&](epoch_t token) { return send_invoices(env, *self, token, out); });
-  co_await serve(env, *self, members.at(id));
+  co_await serve(env, members.at(id), *self);
 }

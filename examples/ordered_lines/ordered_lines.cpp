@@ -25,7 +25,7 @@ awaitable<void> take_part(real::env& env, node_id id) {
   printer out;
   const auto self = co_await sequencer::member::open(env, options, out);
   task_group running(env.get_executor());
-  running.spawn(serve(env, *self, options.members.at(id)));
+  running.spawn(serve(env, options.members.at(id), *self));
   running.spawn(talk(env, *self, id));
   co_await running.join_passing_cancellation();
 }

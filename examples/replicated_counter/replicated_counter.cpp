@@ -40,7 +40,7 @@ awaitable<void> take_part(real::env& env, node_id id) {
   counter machine;
   const auto node = co_await raft::node<counter>::open(env, options, machine);
   task_group running(env.get_executor());
-  running.spawn(serve(env, *node, address(options.members[id])));
+  running.spawn(serve(env, address(options.members[id]), *node));
   running.spawn(count(env, *node));
   co_await running.join_passing_cancellation();
 }

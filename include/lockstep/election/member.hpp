@@ -40,7 +40,7 @@ struct member_options {
 ///   election::member_options options("cron", 1, {{1, address("10.0.0.1:5001")}, {2, address("10.0.0.2:5001")}, …});
 ///   const auto member = co_await election::member::open(env, options);
 ///   member->while_leading([&](epoch_t token) { return send_invoices(token); });
-///   co_await serve(env, *member, options.members.at(1));
+///   co_await serve(env, options.members.at(1), *member);
 /// @endcode
 ///
 /// Members with other ids or another timeout refuse each other. docs/election.md has the guarantees.

@@ -109,7 +109,7 @@ class basic_host_base {
 ///   options.machines = {{1, address("10.0.0.1:7101")}, {2, address("10.0.0.2:7101")}, {3, address("10.0.0.3:7101")}};
 ///   const real::env_threads threads(env, 4);
 ///   const auto host = co_await raft::host<kv>::open(env, options, threads.all());
-///   group.spawn(serve(env, *host, options.machines.at(1)));
+///   group.spawn(serve(env, options.machines.at(1), *host));
 ///   for (raft::group_number number = 0; number < 1000; ++number) co_await host->add(number, founders);
 ///   ...
 ///   const raft::outcome done = co_await host->propose(17, command, 2s);

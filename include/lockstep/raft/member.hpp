@@ -52,7 +52,7 @@ inline std::function<void(const std::string&)> damage_events(std::function<void(
 /// @code
 ///   raft::node_options options;                       // as for raft::basic_node
 ///   const auto member = co_await raft::member<kv>::open(env, options, machine);
-///   group.spawn(serve(env, *member, address("0.0.0.0:7101")));
+///   group.spawn(serve(env, address("0.0.0.0:7101"), *member));
 ///   ...
 ///   const raft::group_answer done = co_await member->apply(command, 2s);   // on any member
 /// @endcode

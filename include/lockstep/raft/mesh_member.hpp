@@ -29,7 +29,7 @@ namespace lockstep::raft {
 ///   member->on_request([&](bytes_view request, byte_buffer& reply, duration limit) -> awaitable<void> {
 ///     reply = (co_await member->node().propose(request, limit)).result;
 ///   });
-///   group.spawn(serve(env, *member, address("0.0.0.0:7101")));
+///   group.spawn(serve(env, address("0.0.0.0:7101"), *member));
 ///   const error_code failed = co_await member->ask_leader(request, reply, 2s);     // on any member
 /// @endcode
 ///

@@ -304,7 +304,7 @@ using node_engine = basic_node_base<Env>;  // its former name
 ///   options.directory = "/var/lib/orders";
 ///   options.members = {{1, "10.0.0.1:7101"}, {2, "10.0.0.2:7101"}, {3, "10.0.0.3:7101"}};
 ///   auto node = co_await raft::node<kv>::open(env, options, machine);
-///   group.spawn(serve(env, *node, address("0.0.0.0:7101")));
+///   group.spawn(serve(env, address("0.0.0.0:7101"), *node));
 ///   ...
 ///   const raft::outcome done = co_await node->propose(command, 2s);
 ///   if (done.ok()) use(done.result.view());
