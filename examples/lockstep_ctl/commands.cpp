@@ -22,6 +22,7 @@ using namespace std::chrono_literals;
 using examples::escape;
 using examples::exit_code;
 using examples::exit_error;
+using lockstep::detail::refusal_cause;
 using json = nlohmann::ordered_json;
 
 void refuse(const std::string& why) { throw exit_error(exit_code::negative, why + "; nothing was changed"); }
@@ -184,7 +185,7 @@ awaitable<raft::group_answer> commands::try_change(raft::change_type type, node_
   raft::group_answer answer;
   do {  // the leader waits only briefly for a learner
     answer = co_await route_.change(one, left());
-  } while (answer.text.starts_with(describe(raft::change_error::not_caught_up)) && env_.now() < deadline_);
+  } while (answer.cause == refusal_cause::not_caught_up && env_.now() < deadline_);
   co_return answer;
 }
 
@@ -256,7 +257,7 @@ awaitable<void> commands::replace() {
   co_await check_newcomer();
   co_await change(raft::change_type::add_learner, given_.node, at);
   const raft::group_answer promoted = co_await try_change(raft::change_type::add_voter, given_.node, std::string());
-  if (promoted.text.starts_with(fmt::format("node {} gets no vote", given_.node))) {
+  if (promoted.cause == refusal_cause::learner_refused) {
     throw exit_error(
         exit_code::negative,
         fmt::format("{}; it stays a learner, and node {} is not removed. Fix that, and repeat this command",

@@ -25,10 +25,6 @@ error error_of(const rpc_status& ended, bool changes_data) {
   return {fault::unavailable, ended.text().empty() ? ended.code().message() : ended.text()};
 }
 
-bool is_for_lack_of_room(const error& refusal) {
-  return std::string_view(refusal.what()).find("No space left on device") != std::string_view::npos;
-}
-
 page page_in(std::string_view packed) {
   std::string scratch;
   return from_bytes<page>(unpack(packed, scratch));
@@ -188,8 +184,11 @@ awaitable<std::string> client::call(method what, std::string arguments, duration
       co_return std::string();
     }
     const error why = error_of(ended, changes_data);
-    if (ended.text().ends_with(overloaded_text)) throw error(why);  // no other node would do better
-    if (is_for_lack_of_room(why) && std::exchange(full, node) == node) throw error(why);
+    using lockstep::detail::refusal_cause;
+    const refusal_cause cause = lockstep::detail::cause_in(why.what());
+    if (cause == refusal_cause::overloaded) throw error(why);  // no other node would do better
+    const bool lacks_room = cause == refusal_cause::disk_full || cause == refusal_cause::no_room;
+    if (lacks_room && std::exchange(full, node) == node) throw error(why);
     if (!over->is_connected()) connections_[node] = nullptr;  // it would go on reconnecting
     // The node closes the connection of a client that was blocked, as by a full pipe.
     if (std::exchange(may_reconnect, false) && ended.code() == errc::closed) {

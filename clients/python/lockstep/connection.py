@@ -28,6 +28,7 @@ _PROBE_SECONDS = 0.5
 _POLL_SLOT = 2
 _POLL_SECONDS = 1.0
 _PASSING_REFUSALS = (4, 6)  # of a handshake: overloaded, closing
+_RESULT_TOO_LARGE = b"result exceeds the size limit"  # part of the protocol (docs/formats.md)
 
 
 class NotAdmitted(Exception):
@@ -42,6 +43,7 @@ class Failure(Exception):
             raise Malformed("a failure is malformed")
         self.cause: int = payload[0]
         self.code = int.from_bytes(payload[4:8], "little")
+        self.is_result_too_large = bytes(payload[8:]).startswith(_RESULT_TOO_LARGE)
         causes = {UNKNOWN_METHOD: "unknown method", OVERLOADED: "it is overloaded", CLOSING: "it is stopping"}
         super().__init__(printable(payload[8:]) or causes.get(self.cause, "the call was interrupted"))
 

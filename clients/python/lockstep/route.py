@@ -34,7 +34,6 @@ POSITION_BYTES = 24  # before the result in a reply
 NOT_LEADER, BUSY, UNKNOWN, NOT_IN_SHAPE = 2, 3, 5, 7  # codes of a failure
 
 _TERMS_PER_HISTORY = 10**9  # a restored or recovered group begins at the next multiple
-_RESULT_TOO_LARGE = "result exceeds the size limit"  # part of the protocol
 _UNNAMED = "no given address has named its group yet"
 _UNANSWERED_SECONDS = 0.75  # in all, of calls that gave up before a member counted as silent
 _SETTLED_SECONDS = 5.0
@@ -279,7 +278,7 @@ class Route:
         if failure.code in (NOT_LEADER, BUSY, UNKNOWN):
             return failure.code == UNKNOWN
         kind: type[Error] = NotInShape if failure.code == NOT_IN_SHAPE else Refused
-        if has_effect and str(failure).startswith(_RESULT_TOO_LARGE):
+        if has_effect and failure.is_result_too_large:
             raise AnswerLost(f"the command was applied, but its {failure}") from None
         raise kind(str(failure)) from None
 

@@ -258,7 +258,8 @@ class api_request {
       co_return co_await commit_by(batch, node_.request_deadline());
     } catch (const error& why) {
       const bool may_wait = node_.late_http_bytes + bytes <= most_late_bytes && !is_abandoned();
-      if (why.what() != std::string_view(overloaded_text) || !may_wait || !node_.makes_progress()) throw;
+      const bool is_overloaded = lockstep::detail::cause_in(why.what()) == lockstep::detail::refusal_cause::overloaded;
+      if (!is_overloaded || !may_wait || !node_.makes_progress()) throw;
     }
     node_.late_http_bytes += bytes;
     first_failure failure;

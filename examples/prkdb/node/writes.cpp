@@ -59,6 +59,7 @@ void node::require_room(std::size_t bytes) {
   if (!kept.uses_rocksdb || bytes == 0) return;
   unmeasured_bytes_ += bytes;
   if (lacks_room_ || unmeasured_bytes_ >= (256 << 10)) measure_room();
+  static_assert(std::string_view(no_room_text).find(lockstep::detail::wire_text::disk_full) != std::string_view::npos);
   if (lacks_room_) throw error(fault::unavailable, no_room_text);
 }
 

@@ -5,6 +5,7 @@
 #include "lockstep/base/asio_flavor.hpp"
 #include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/base/detail/process_wide.hpp"
+#include "lockstep/base/detail/wire_texts.hpp"
 
 #include <cerrno>
 #include <concepts>
@@ -79,7 +80,7 @@ class category final : public error_category {
       case errc::corrupt: return "stored data is corrupt";
       case errc::compacted: return "index was compacted away";
       case errc::out_of_range: return "index is beyond the last record";
-      case errc::record_too_large: return "record exceeds the size limit";
+      case errc::record_too_large: return wire_text::record_too_large;
       case errc::stale_epoch: return "epoch is older than one already seen";
       case errc::diverged: return "histories diverged";
       case errc::not_leader: return "not the leader";

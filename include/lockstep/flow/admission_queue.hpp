@@ -3,6 +3,7 @@
 
 #include "lockstep/async/detail/parked.hpp"
 #include "lockstep/async/gate.hpp"
+#include "lockstep/base/detail/wire_texts.hpp"
 #include "lockstep/base/errors.hpp"
 #include "lockstep/env/sleep.hpp"
 #include "lockstep/flow/admission_window.hpp"
@@ -15,8 +16,7 @@
 namespace lockstep {
 
 /// The text that goes with errc::overloaded after a refusal.
-inline constexpr const char* overloaded_text =
-    "overloaded: the request could not have finished within its limit; nothing was changed";
+inline constexpr const char* overloaded_text = detail::wire_text::overloaded;
 
 /// Makes calls wait before they have any effect, so that an overloaded node can still refuse them.
 ///

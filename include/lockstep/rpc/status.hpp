@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/detail/wire_texts.hpp"
 #include "lockstep/base/errors.hpp"
 
 #include <cstdint>
@@ -14,7 +15,7 @@ namespace lockstep {
 
 /// Begins the text of a failure whose handler has succeeded. It is part of the protocol: clients learn from it that
 /// their request took effect. Any later case of this kind needs a code instead.
-inline constexpr std::string_view result_too_large_text = "result exceeds the size limit";
+inline constexpr std::string_view result_too_large_text = detail::wire_text::result_too_large;
 
 /// The outcome of a call. Before it retries, a caller must know whether the call may have taken effect:
 ///

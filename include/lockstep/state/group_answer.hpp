@@ -4,6 +4,7 @@
 #include "lockstep/base/bytes.hpp"
 #include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/base/detail/replicated.hpp"
+#include "lockstep/base/detail/wire_texts.hpp"
 #include "lockstep/base/errors.hpp"
 #include "lockstep/base/ids.hpp"
 
@@ -21,6 +22,8 @@ class LOCKSTEP_VISIBLE call_error : public lockstep::detail::worded_error {
 
   /// Whether the request was applied despite the error. Repeating it is safe after call_effect::not_applied.
   [[nodiscard]] call_effect effect() const noexcept { return effect_; }
+  /// For the library: group_answer::cause.
+  [[nodiscard]] lockstep::detail::refusal_cause cause() const noexcept { return cause_; }
 
  private:
   static std::string with_effect(const std::string& text, call_effect effect) {
@@ -30,7 +33,10 @@ class LOCKSTEP_VISIBLE call_error : public lockstep::detail::worded_error {
     return text.find(words) == std::string::npos ? text + "; " + words : text;
   }
 
+  friend struct group_answer;
+
   call_effect effect_;
+  lockstep::detail::refusal_cause cause_ = {};
 };
 
 /// The outcome of a request to a group.
@@ -60,6 +66,7 @@ struct group_answer {
   /// With overloaded: the group has more work than it can do, so a later attempt may succeed.
   bool is_busy = false;
   bool is_queue_full = false;  ///< with is_busy: rpc has refused it, whatever its limit, so a retry may succeed
+  lockstep::detail::refusal_cause cause = {};  ///< for the library: set where a peer's refusal is decoded
 
   /// Whether the request has succeeded, so that `at` and `result` are set.
   [[nodiscard]] bool ok() const noexcept { return !error; }
@@ -75,7 +82,11 @@ struct group_answer {
     return (text.empty() ? error.message() : text) + (effect() == call_effect::unknown ? "; outcome unknown" : "");
   }
   /// The exception that throw_if_failed() throws, with `error`, message() and effect().
-  [[nodiscard]] call_error as_exception() const { return {error, message(), effect()}; }
+  [[nodiscard]] call_error as_exception() const {
+    call_error made(error, message(), effect());
+    made.cause_ = cause;
+    return made;
+  }
   /// Turns a failure into an exception.
   /// @throws call_error unless ok().
   void throw_if_failed() const {

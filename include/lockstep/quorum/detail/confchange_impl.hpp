@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/base/detail/linkage.hpp"
+#include "lockstep/base/detail/wire_texts.hpp"
 #include "lockstep/quorum/confchange.hpp"
 #include "lockstep/quorum/detail/config_impl.hpp"
 
@@ -125,7 +126,7 @@ LOCKSTEP_DECL std::string_view describe(change_error error) noexcept {
     case change_error::address_too_long: return "An address has at most 255 bytes.";
     case change_error::votes_already: return "The node is a voter already.";
     case change_error::not_a_member: return "The node is not a member: add it first.";
-    case change_error::not_caught_up: return "The node has not caught up, or cannot be reached: it gets no vote yet.";
+    case change_error::not_caught_up: return lockstep::detail::wire_text::not_caught_up;
     case change_error::no_majority_left:
       return "No majority of the remaining voters can be reached, so the group would stop. Start or remove the "
              "unreachable voters first.";

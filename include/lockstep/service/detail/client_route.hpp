@@ -84,7 +84,8 @@ inline group_answer answer_of(std::uint32_t method, const rpc_status& status, by
     if (status.code() == errc::frame_too_large || is_too_new) answer.error = status.code();
     return answer;
   }
-  if (method == propose_method && answer.text.starts_with(result_too_large_text)) {
+  answer.cause = lockstep::detail::cause_in(answer.text);
+  if (method == propose_method && answer.cause == lockstep::detail::refusal_cause::result_too_large) {
     answer.error = errc::answer_lost;
     answer.outcome_unknown = true;
     answer.text = "the command was applied, but its " + answer.text;

@@ -359,8 +359,10 @@ awaitable<replicated::group_answer> basic_member<Env>::call_leader(bytes_view co
     answer.result.append(from.rest());
     co_return answer;
   }
-  if (ended.code() == errc::overloaded || ended.text() == overloaded_text) co_return replicated::busy_answer();
-  if (ended.text() == lockstep::detail::no_room_text) co_return lockstep::detail::no_room_answer();
+  using lockstep::detail::refusal_cause;
+  const refusal_cause cause = lockstep::detail::cause_in(ended.text());
+  if (ended.code() == errc::overloaded || cause == refusal_cause::overloaded) co_return replicated::busy_answer();
+  if (cause == refusal_cause::no_room) co_return lockstep::detail::no_room_answer();
   const auto told = static_cast<errc>(ended.remote_code());
   const bool has_run = ended.code() == errc::remote_failure;
   answer.outcome_unknown =
@@ -379,7 +381,9 @@ awaitable<void> basic_member<Env>::answer_forwarded(const rpc_request& in, rpc_r
   const replicated::group_answer done = co_await apply_here(request.rest(), session, in.deadline);
   // Earlier versions take any other code for an unknown outcome.
   if (done.is_busy || done.error == std::errc::no_space_on_device) {
-    co_return out.fail(static_cast<std::uint32_t>(errc::not_leader), done.text);
+    const char* const text =
+        done.is_busy ? lockstep::detail::wire_text::overloaded : lockstep::detail::wire_text::no_room;
+    co_return out.fail(static_cast<std::uint32_t>(errc::not_leader), text);
   }
   if (!done.ok()) co_return out.fail(static_cast<std::uint32_t>(done.error.value()), done.text);
   field_writer(out.body()).at(done.at);

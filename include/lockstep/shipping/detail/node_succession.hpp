@@ -310,7 +310,7 @@ std::string basic_node<Env>::explain(const step& refused) const {
       return "it needs " + std::to_string(refused.needed) + " members that have their data, and reaches " +
              std::to_string(refused.counted) + " (it knows " + known + ")";
     case obstacle::conflict:
-      return "two histories have writes that the other lacks, one of them at " + other +
+      return std::string(lockstep::detail::wire_text::two_histories) + ", one of them at " + other +
              "; a forced promotion keeps that of its node";
     case obstacle::other_guarantee: return other_guarantee(*refused.about);
     case obstacle::other_candidate: return "another promotion is under way";

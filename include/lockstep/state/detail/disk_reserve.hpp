@@ -7,6 +7,7 @@
 // The library cannot tell which commands delete data, so a part of the margin goes to small ones.
 #pragma once
 
+#include "lockstep/base/detail/wire_texts.hpp"
 #include "lockstep/log/append_log.hpp"
 
 #include <algorithm>
@@ -14,7 +15,7 @@
 
 namespace lockstep::detail {
 
-inline constexpr const char* no_room_text = "No space left on device, except for a reserve: delete data, or make room";
+inline constexpr const char* no_room_text = wire_text::no_room;
 
 /// Whether an option of this size means "never" or "all". Even a full disk then drops no record.
 constexpr bool is_endless(std::uint64_t bytes) noexcept { return bytes >= std::uint64_t{1} << 60; }

@@ -172,7 +172,7 @@ awaitable<change_outcome> basic_node_base<Env>::apply_change(change request, dur
     done.text = describe(done.why);
   }
   if (done.why == change_error::not_caught_up && !connected(request.node) && !links_.refusal_of(request.node).empty()) {
-    done.text = "node " + std::to_string(request.node) + " gets no vote: " + links_.refusal_of(request.node);
+    done.text = lockstep::detail::wire_text::learner_refused(request.node) + ": " + links_.refusal_of(request.node);
   }
   co_return done;
 }
