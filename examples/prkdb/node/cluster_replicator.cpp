@@ -229,9 +229,7 @@ class cluster_replicator final : public replicator {
   }
 
   void note_leader(node_id before, node_id now) {
-    const auto has_made_way = [this] {
-      return members_->take_hand_over() || raft_->status().trouble == lockstep::detail::no_room_text;
-    };
+    const auto has_made_way = [this] { return members_->take_hand_over() || raft_->status().lacks_room; };
     if (before == raft_->core().id() && node_.is_running && !has_made_way()) {
       is_cut_off_ = true;
       node_.split_brain("this node has lost the lead, and refuses writes: " + raft_->status().core.last_change);

@@ -93,6 +93,7 @@ struct node_status {
   std::string not_ready;
   std::uint64_t repairs = 0;  ///< since open(): repaired ranges of records, replaced snapshots, and full node repairs
   bool unfilled = false;      ///< it was empty or removed, and does not vote until a leader has filled it
+  bool lacks_room = false;    ///< its only `trouble` is a disk that is full except for the reserve
 };
 
 /// The log or a snapshot is damaged, or lacks records that this node has acknowledged. The group will repair the node:

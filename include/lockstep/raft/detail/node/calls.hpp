@@ -197,7 +197,8 @@ node_status basic_node_base<Env>::status() const {
   made.equal_at = node_.checks().equal_at();
   made.trouble =
       node_.checks().found().is >= detail::divergence::whose::undecided ? made.divergence : node_.health().trouble();
-  if (made.trouble.empty() && node_.is_stalled()) made.trouble = lockstep::detail::stalled_disk_text;
+  const bool has_stalled_disk = made.trouble.empty() && node_.is_stalled();
+  if (has_stalled_disk) made.trouble = lockstep::detail::stalled_disk_text;
   made.witness = node_.options().witness;
   made.first = log().first_index();
   made.durable = log().acked().index;
@@ -208,10 +209,11 @@ node_status basic_node_base<Env>::status() const {
   made.unfilled = node_.markers().waits_for_leader();
   links_.describe(made);
   const bool lags = node_.health().lags(node_.env().now());
-  const bool is_stalled = !made.removed && made.trouble == lockstep::detail::stalled_disk_text;
+  const bool is_stalled = !made.removed && has_stalled_disk;
   made.not_ready = lockstep::detail::why_not_ready(node_.env(), is_stalled, detail::why_not_ready(made, lags));
   // A node that keeps its reserve still serves reads, so it stays ready.
-  if (made.trouble.empty() && snapshots_.space().is_full()) made.trouble = detail::no_room_text;
+  made.lacks_room = made.trouble.empty() && snapshots_.space().is_full();
+  if (made.lacks_room) made.trouble = detail::no_room_text;
   made.repairs = node_.health().repairs();
   return made;
 }
