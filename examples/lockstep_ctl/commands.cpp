@@ -112,7 +112,7 @@ awaitable<void> commands::status() {
   bool are_ready = true;
   for (const auto& each : group.members) {
     sighting found = co_await route_.find_member(each.first);
-    while (awaits_name_server(found.trouble) && env_.now() < deadline_) found = co_await route_.find_member(each.first);
+    while (found.awaits_name_server && env_.now() < deadline_) found = co_await route_.find_member(each.first);
     shown.push_back(found.at);
     raft::member_view& seen = found.view;
     if (seen.id != 0 && seen.id != each.first) seen.not_ready = fmt::format("node {} is at this address", seen.id);

@@ -54,11 +54,12 @@ awaitable<reply> route::call(address at, std::uint32_t method, bytes_view argume
   } else if (!made.status.ok()) {
     const bool was_asked = member.is_connected() || made.status.outcome_unknown();
     made.trouble = was_asked ? at.to_string() + ": " + made.status.message() : member.why_down();
+    made.awaits_name_server = !was_asked && member.report().error == errc::slow_lookup;
   }
   if (!has_answered(made)) {
     connections_.erase(at.to_string());
     servers_.fail(at, made.trouble);
-    if (!awaits_name_server(made.trouble)) failures_[at.to_string()] = made.trouble;
+    if (!made.awaits_name_server) failures_[at.to_string()] = made.trouble;
   }
   co_return made;
 }
@@ -90,6 +91,7 @@ awaitable<sighting> route::look_at(address at, duration connect_timeout) {
   }
   const reply got = co_await inquire(at, raft::member_view_method, connect_timeout);
   found.view.not_ready = got.status.ok() ? at.to_string() + ": malformed answer" : got.trouble;
+  found.awaits_name_server = got.awaits_name_server;
   if (got.status.ok()) found.view = read_value<raft::member_view>(got.result.view()).value_or(found.view);
   if (has_answered(got)) {
     servers_.meet(at, found.view.id != 0 ? found.view.id : connections_.at(at.to_string()).report().peer.node);
@@ -158,10 +160,12 @@ awaitable<reply> route::ask_for_group(address at, duration limit) {
 // Sets seen_, if any node has a group. Returns what is wrong with those that were asked in vain.
 awaitable<std::string> route::look_for_group(std::vector<address> at, duration limit) {
   std::string troubles;
+  awaits_name_server_ = false;
   forget_failures();
   for (const address& each : at) {
     if (servers_.is_needless(each)) continue;
     const reply got = co_await ask_for_group(each, std::min(limit, member_limit));
+    awaits_name_server_ = awaits_name_server_ || got.awaits_name_server;
     if (got.is_refused(raft::refused_request)) {
       throw examples::exit_error(examples::exit_code::negative, got.trouble);
     }
@@ -193,7 +197,7 @@ awaitable<std::string> route::look_for_group(std::vector<address> at, duration l
 awaitable<raft::group_view> route::find_group(duration limit) {
   const time_point deadline = saturating_add(env().now(), limit);
   std::string troubles = co_await look_for_group(given_.endpoints, limit);
-  while (seen_.members.empty() && awaits_name_server(troubles) && env().now() < deadline) {
+  while (seen_.members.empty() && awaits_name_server_ && env().now() < deadline) {
     troubles = co_await look_for_group(given_.endpoints, limit);
   }
   if (seen_.members.empty()) throw examples::exit_error(examples::exit_code::unreachable, troubles);

@@ -21,16 +21,12 @@ struct group_access {
   std::string token;
 };
 
-/// Whether an attempt has failed for want of a name server's answer, which a later attempt may have.
-inline bool awaits_name_server(const std::string& trouble) {
-  return trouble.find(real::detail::slow_lookup_text) != std::string::npos;
-}
-
 /// A member's answer, or why there is none.
 struct reply {
   byte_buffer result;
   rpc_status status;
   std::string trouble;
+  bool awaits_name_server = false;  ///< so a later attempt may succeed
 
   [[nodiscard]] bool is_refused(raft::group_refusal why) const {
     return status.code() == errc::remote_failure && status.remote_code() == why;
@@ -42,6 +38,7 @@ struct sighting {
   address at;
   raft::member_view view;  ///< without one the id is 0, and not_ready has the reason
   std::string trouble;     ///< from route::find_node(): why this is not that node; empty: it is
+  bool awaits_name_server = false;
 };
 
 /// Call find_group() first: it finds out whether the nodes are raft::members, or serve raft/operators.hpp.
@@ -99,6 +96,7 @@ class route final : public raft::basic_leader_route<real::env> {
   node_id seen_by_ = 0;  // the node there
   raft::group_id group_ = 0;
   bool has_seen_leader_ = false;
+  bool awaits_name_server_ = false;  // for some address of the last look_for_group()
 };
 
 }  // namespace lockstep::ctl

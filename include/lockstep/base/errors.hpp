@@ -53,6 +53,7 @@ enum class errc {
   answer_lost,     ///< a command was applied, but its answer cannot be delivered
   change_pending,  ///< a change of members or of the leader is under way; also equal to `overloaded`
   witness,         ///< this node is a witness, which has no state; also equal to `wrong_node`
+  slow_lookup,     ///< the name server has not answered yet; also equal to `timed_out`
 };
 
 namespace detail {
@@ -91,6 +92,7 @@ class category final : public error_category {
       case errc::answer_lost: return "the command was applied, but its answer is lost";
       case errc::change_pending: return "another change of members or of the leader is pending";
       case errc::witness: return "this node is a witness, and has no state";
+      case errc::slow_lookup: return "the name server has not answered";
     }
     return "unknown lockstep error " + std::to_string(value);
   }
@@ -142,7 +144,8 @@ namespace lockstep {
 inline bool operator==(const error_code& found, errc wanted) noexcept {
   const auto cause = static_cast<errc>(found.value());
   const bool matches = cause == wanted || (cause == errc::change_pending && wanted == errc::overloaded) ||
-                       (cause == errc::witness && wanted == errc::wrong_node);
+                       (cause == errc::witness && wanted == errc::wrong_node) ||
+                       (cause == errc::slow_lookup && wanted == errc::timed_out);
   return matches && detail::is_lockstep_error(found);
 }
 

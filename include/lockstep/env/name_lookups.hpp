@@ -22,10 +22,6 @@
 
 namespace lockstep::real {
 
-namespace detail {
-inline constexpr const char* slow_lookup_text = "the name server has not answered";
-}  // namespace detail
-
 /// Resolves host names concurrently, so that a lookup that hangs does not delay the others.
 /// Runs getaddrinfo, which can take many seconds and cannot be cancelled, on short-lived threads. (Asio uses one thread
 /// for all names of an io_context.) Concurrent requests for a name share one lookup. The destructor does not wait for

@@ -203,7 +203,7 @@ inline awaitable<std::vector<stream_endpoint>> addresses_of(const address& name,
   const std::string failure = "cannot connect to " + name.to_string();
   if (ec) throw system_error(ec, failure);
   const auto& found = lookup->done ? lookup->found : lookup->earlier;
-  if (found.empty()) throw system_error(errc::timed_out, failure + ": " + slow_lookup_text);
+  if (found.empty()) throw system_error(errc::slow_lookup, failure);
   co_return std::vector<stream_endpoint>(found.begin(), found.end());
 }
 
