@@ -90,6 +90,11 @@ awaitable<recovered> restore_group(Env& env, std::string backup, recovery_option
 
 namespace detail {
 
+struct LOCKSTEP_VISIBLE directory_has_data : system_error {
+  explicit directory_has_data(const std::string& directory)
+      : system_error(generic_error(std::errc::invalid_argument), directory + " has data already") {}
+};
+
 [[noreturn]] inline void refuse_recovery(const std::string& why) {
   throw system_error(generic_error(std::errc::invalid_argument), why);
 }
@@ -401,7 +406,7 @@ awaitable<recovered> restore_group(Env& env, std::string backup, recovery_option
 
   const auto lock = lock_node_directory(env, directory);
   if (detail::has_entry(env, directory, "snapshots") || read_refill(env, directory).generation != 0) {
-    detail::refuse_recovery(directory + " has data already");
+    throw detail::directory_has_data(directory);
   }
   const node_identity identity = detail::identity_of(options);
   lockstep::detail::directory_owner(env, directory, identity.cluster, identity.node)

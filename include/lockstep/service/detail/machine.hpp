@@ -21,7 +21,7 @@ namespace lockstep::replicated::detail {
 class machine_observer {
  public:
   virtual void has_applied(const entry& command, bytes_view result) = 0;
-  virtual void read_has_thrown(bytes_view query, const std::exception& error) = 0;
+  virtual void read_has_thrown(bytes_view query, const std::exception* error) = 0;  ///< null: it is of another type
 
  protected:
   ~machine_observer() = default;
@@ -85,7 +85,10 @@ class typed_machine : public service_rules {
       const bool is_known = answer_or_reject(result, [&] { return (try_read<Entries>(query, result) || ...); });
       if (!is_known) write_value(result, service_verdict::unknown_request);
     } catch (const std::exception& error) {
-      if (observer) observer->read_has_thrown(query, error);
+      if (observer) observer->read_has_thrown(query, &error);
+      throw;
+    } catch (...) {
+      if (observer) observer->read_has_thrown(query, nullptr);
       throw;
     }
   }

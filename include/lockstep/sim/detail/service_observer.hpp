@@ -39,21 +39,24 @@ struct service_findings {
   std::set<service_observer*> observers;
   std::string difference;                          ///< the first one
   std::map<std::string, std::string> read_errors;  ///< what read() has thrown, and for which request
+  bool has_odd_read_error = false;                 ///< read() has thrown something that is no std::exception
 
   /// Why a call has failed, if the service itself is the cause. Empty: it is not.
   [[nodiscard]] std::string own_fault_in(const system_error& error) const {
     std::string text = error.what();
     const auto mentions = [&text](std::string_view part) { return text.find(part) != std::string::npos; };
     const error_code code = error.code();
+    using lockstep::detail::refusal_cause;
+    const auto* const call = dynamic_cast<const replicated::call_error*>(&error);
+    const refusal_cause cause = call ? call->cause() : refusal_cause::other;
     const bool is_too_long = code == errc::answer_lost || code == errc::frame_too_large ||
-                             mentions(make_error_code(errc::record_too_large).message());
+                             cause == refusal_cause::record_too_large || cause == refusal_cause::result_too_large;
     if (is_too_long || code == errc::record_too_large || code == errc::malformed) return text;
     if (code != errc::remote_failure) return {};
     const auto thrown =
         std::find_if(read_errors.begin(), read_errors.end(), [&](auto& it) { return mentions(it.first); });
     if (thrown != read_errors.end()) return "read() of " + thrown->second + " threw: " + thrown->first;
-    if (mentions("unknown exception")) return "read() threw something that is no std::exception";
-    return mentions(result_too_large_text) ? text : std::string();
+    return has_odd_read_error ? "read() threw something that is no std::exception" : "";
   }
 
   /// Whether the simulated faults explain that a member has stopped with this error.
@@ -95,8 +98,9 @@ class service_observer : public replicated::detail::machine_observer {
   /// Nothing if the state has its own snapshot(), or an upgrade has yet to change its fields.
   [[nodiscard]] virtual std::optional<std::string> encoded_state() const = 0;
 
-  void read_has_thrown(bytes_view query, const std::exception& error) override {
-    found_.read_errors.emplace(error.what(), rules_.own().title_of(part::read, query));
+  void read_has_thrown(bytes_view query, const std::exception* error) override {
+    if (!error) found_.has_odd_read_error = true;
+    if (error) found_.read_errors.emplace(error->what(), rules_.own().title_of(part::read, query));
   }
 
   void has_applied(const replicated::entry& command, bytes_view result) override {

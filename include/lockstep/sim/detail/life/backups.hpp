@@ -29,6 +29,16 @@ file_copies take_backup(site& in) {
   return files;
 }
 
+/// @param may_be_complete  an earlier attempt has crashed, perhaps after its last write.
+template <class Env>
+awaitable<void> run_restore(Env& on, raft::recovery_options options, bool may_be_complete) {
+  try {
+    (void)co_await raft::restore_group(on, backup_directory, options);
+  } catch (const raft::detail::directory_has_data&) {
+    if (!may_be_complete) throw;
+  }
+}
+
 /// Empties the machine, and restores the backup there.
 /// @param options  need only `log`, and `members` unless the voters stay.
 /// @param crash_after  as in machine::run_tool().
@@ -40,10 +50,9 @@ void restore_backup(site& in, machine& on, const file_copies& backup, raft::reco
   options.directory = on.directory;
   in.wipe(on);
   on.put(backup_directory, backup);
-  const auto tool = [&](Env& its) { return without_result(raft::restore_group(its, backup_directory, options)); };
+  const auto tool = [&](Env& its) { return run_restore(its, options, crash_after != 0s); };
   const std::string error = on.run_tool(tool, crash_after);
-  const bool was_complete = crash_after != 0s && error.find("has data already") != std::string::npos;
-  if (!error.empty() && !was_complete) fail("restore_group() fails: " + error);
+  if (!error.empty()) fail("restore_group() fails: " + error);
 }
 
 }  // namespace lockstep::sim::detail::life

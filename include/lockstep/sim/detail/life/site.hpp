@@ -268,6 +268,7 @@ class site {
     const replicated::group_answer done = co_await by.ask(replicated::transfer_method, arguments.view(), limit);
     const std::string loss(as_text(done.result.view()));
     tell(to, !done.ok() ? "cannot lead: " + done.message() : loss.empty() ? "leads" : "leads: " + loss);
+    has_met_fork_ = done.cause == lockstep::detail::refusal_cause::two_histories;
     has_transferred(to, asked_at, done);
     done.throw_if_failed();
   }
@@ -283,8 +284,9 @@ class site {
     const auto is_stuck = [](const machine& it) { return it.is_up() && !it.view().not_ready.empty(); };
     if (leader() && !is_stuck(*leader()) && those(is_stuck).empty()) return;
     machine& next = *members().front();
-    const std::string error = transfer(next);
-    if (may_have_forked && error.find("two histories") != std::string::npos) (void)transfer(next, /*forces=*/true);
+    has_met_fork_ = false;
+    (void)transfer(next);
+    if (may_have_forked && has_met_fork_) (void)transfer(next, /*forces=*/true);
   }
 
   void lose_packets_in_flight(const machine& from) const {
@@ -292,6 +294,8 @@ class site {
     pass(5ms);
     run.in().net().rejoin(from.host);
   }
+
+  bool has_met_fork_ = false;  // the last transfer was refused for that
 
   // The member is in the middle of a change when it calls.
   void look_soon(machine& it) {
