@@ -26,10 +26,8 @@ bool had_no_effect(const exit_error& error) {
   return code == exit_code::negative || code == exit_code::usage || code == exit_code::unreachable;
 }
 
-// Overload shares its exit code with a missing connection or leader.
-bool is_overload(const exit_error& error) {
-  return had_no_effect(error) && std::string_view(error.what()).find("overloaded") != std::string_view::npos;
-}
+// Overload shares its exit code with a missing connection or leader. Those fail the last client too.
+bool may_be_overload(const exit_error& error) { return error.code() == exit_code::unreachable; }
 
 /// "measuring  40% [########............] 4 / 10 s  52000 ops/s  0 errors"
 std::string measuring_line(duration elapsed, duration length, double per_second, std::uint64_t errors,
@@ -101,7 +99,7 @@ awaitable<void> runner::sweep_with(client& one, sweep_kind kind, std::uint64_t k
         co_await one.remove(key);
       }
     } catch (const exit_error& error) {
-      if (is_overload(error) && sweeping_clients_ > 1) {
+      if (may_be_overload(error) && sweeping_clients_ > 1) {
         refused_keys_.push_back(number);
         break;
       }

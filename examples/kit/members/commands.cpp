@@ -128,10 +128,8 @@ awaitable<void> run_command(real::env& env, const contacts& group, const command
   search nodes(env, group, command);
   const answer done = co_await nodes.run();
   if (done.is == verdict::refused) throw exit_error(exit_code::negative, done.text);
-  if (done.is == verdict::outcome_unknown) {
-    const bool says_so = done.text.find("outcome unknown") != std::string::npos;
-    throw exit_error(exit_code::outcome_unknown, done.text + (says_so ? "" : "; outcome unknown"));
-  }
+  if (done.is == verdict::outcome_unknown)
+    throw exit_error(exit_code::outcome_unknown, done.text + "; outcome unknown");
   if (command.asked.what == verb::list) {
     print_members(done.seen, command.format);
   } else if (command.format == output_format::json) {

@@ -39,6 +39,7 @@ awaitable<answer> ask(real::env& env, const service_name& service, const std::st
     failed.is = verdict::unsupported;
   } else if (asked.what != verb::list && (status.ok() || status.outcome_unknown())) {
     failed.is = verdict::outcome_unknown;
+    if (!status.ok()) failed.text = where + ": " + (status.text().empty() ? status.code().message() : status.text());
   }
   co_return failed;
 }

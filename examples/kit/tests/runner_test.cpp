@@ -114,7 +114,7 @@ TEST_F(load_runner, with_a_rate_a_stall_counts_for_every_request_that_it_delays)
 
 TEST_F(load_runner, writes_and_removes_its_keys_with_fewer_clients_when_the_server_is_overloaded) {
   on_request = [&](int) {
-    if ((filled.empty() || measured) && in_flight > 1) throw exit_error(exit_code::unreachable, "overloaded");
+    if ((filled.empty() || measured) && in_flight > 1) throw exit_error(exit_code::unreachable, "busy");
   };
   run();
   EXPECT_EQ(filled.size(), 11U);
@@ -203,7 +203,7 @@ TEST_F(load_runner, nothing_is_removed_if_every_put_was_refused) {
 
 TEST_F(load_runner, a_failed_removal_is_reported) {
   on_request = [this](int number) {
-    if (number == last_request + 3) throw exit_error(exit_code::unreachable, "gone");
+    if (number >= last_request + 3) throw exit_error(exit_code::unreachable, "gone");
   };
   EXPECT_THROW(run(), exit_error);
 }
