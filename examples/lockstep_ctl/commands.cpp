@@ -194,11 +194,17 @@ awaitable<void> commands::change(raft::change_type type, node_id node, std::stri
   require_ok(answer);
 }
 
+// No member carries out an empty request. One that would refuse any change says so before it reads the request.
+awaitable<void> commands::require_changeable() {
+  const reply got = co_await route_.inquire(route_.informant(), raft::change_method);
+  if (got.is_refused(raft::refused_request)) refuse(got.status.text());
+}
+
 // The leader accepts an address at which no node answers. So where this machine can try the address, it must answer.
 awaitable<void> commands::check_newcomer() {
   const bool can_try = co_await route_.shares_addresses();
   const time_point until = env_.now() + std::min<duration>(left() / 2, 5s);  // a script may just have started it
-  for (;;) {
+  for (bool is_first = true;; is_first = false) {
     sighting newcomer;
     if (can_try) newcomer = co_await route_.look_at(given_.at);
     if (!can_try) newcomer = co_await route_.find_node(given_.node, given_.at);
@@ -207,6 +213,7 @@ awaitable<void> commands::check_newcomer() {
                    given_.at.to_string());
     }
     if (newcomer.view.id != 0) co_return;
+    if (is_first) co_await require_changeable();
     if (env_.now() >= until) {
       const char* const advice = can_try ? "" : ", and add an address that reaches it to --endpoints";
       refuse(fmt::format("start the new node first{}: {}", advice, newcomer.view.not_ready));

@@ -63,6 +63,7 @@ class commands {
   awaitable<raft::group_view> find_group() { return route_.find_group(left()); }
   awaitable<std::optional<raft::member_versions>> versions_at(address at);
   awaitable<std::string> foreign_endpoints(const std::vector<address>& shown);
+  awaitable<void> require_changeable();
   awaitable<void> check_newcomer();
   awaitable<raft::group_answer> try_change(raft::change_type type, node_id node, std::string at);
   awaitable<void> change(raft::change_type type, node_id node, std::string at);

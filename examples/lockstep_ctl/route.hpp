@@ -52,6 +52,8 @@ class route final : public raft::basic_leader_route<real::env> {
   awaitable<raft::group_view> find_group(duration limit);
   /// For a method that a member answers at once. Only silence ends it. @param connect_timeout  replaces member_limit.
   awaitable<reply> inquire(address at, std::uint32_t method, duration connect_timeout = member_limit);
+  /// The address at which find_group() has got its view.
+  [[nodiscard]] address informant() const { return address(seen_at_); }
   /// The id of the group that find_group() has found; 0 if its members name none.
   [[nodiscard]] raft::group_id group() const noexcept { return group_; }
   /// Whether it is of another group. While no endpoint has named the group, also whether it may be.

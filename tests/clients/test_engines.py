@@ -19,6 +19,8 @@ class Engines(GroupCase):
         self.assertIn("the same state", self.ctl("verify"))
         self.assertEqual(self.ctl("snapshot").count("has a snapshot"), 3)
         self.expect_refusal("members are fixed", "remove", "2")
+        self.expect_refusal("members are fixed", "add", "4", "unix:absent.socket")
+        self.expect_refusal("members are fixed", "replace", "2", "4", "unix:absent.socket")
         self.expect_refusal("only Raft takes backups", "backup", "copy")
 
     def ctl(self, *arguments: str) -> str:
