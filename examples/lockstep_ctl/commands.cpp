@@ -69,6 +69,19 @@ std::map<std::string, std::string> hosted_groups(real::env& env, const arguments
 
 constexpr const char* was_waiting_text = "this node was removed or not yet filled, so another one may have more";
 
+// A shipping leader that has lost its data waits for a follower, which still waits for that leader. An emptied node of
+// Raft does not vote.
+std::string advice_on_leader(const std::vector<raft::member_view>& members) {
+  const auto is_emptied = [](const raft::member_view& it) { return it.votes && it.applied == 0; };
+  const auto emptied = std::ranges::find_if(members, is_emptied);
+  const bool has_data = std::ranges::any_of(members, [](const raft::member_view& it) { return it.applied != 0; });
+  if (emptied == members.end() || !has_data || std::ranges::any_of(members, &raft::member_view::leads)) return {};
+  return fmt::format(
+      "no member leads, and node {} is empty. If it was a leader with followers, use `transfer ID` to promote a member "
+      "that has its data",
+      emptied->id);
+}
+
 void require_member(const raft::group_view& group, node_id id) {
   if (!group.members.contains(id)) refuse(fmt::format("node {} is not a member", id));
 }
@@ -109,6 +122,7 @@ awaitable<void> commands::status() {
   std::string table = fmt::format(line, "node", "address", "role", "term", "applied", "group", "version", "state");
   json rows = json::array();
   std::vector<address> shown;
+  std::vector<raft::member_view> answered;
   bool are_ready = true;
   for (const auto& each : group.members) {
     sighting found = co_await route_.find_member(each.first);
@@ -125,6 +139,7 @@ awaitable<void> commands::status() {
                                                    : "learner";
     const bool is_ready = seen.not_ready.empty();
     are_ready = are_ready && is_ready;
+    if (seen.id == each.first) answered.push_back(seen);
     table += fmt::format(line, each.first, escape(each.second), role, seen.term, seen.applied,
                          seen.group == 0 ? "-" : raft::name_of(seen.group), version_text(versions),
                          is_ready ? "ready" : escape(seen.not_ready));
@@ -144,8 +159,9 @@ awaitable<void> commands::status() {
   } else {
     examples::write_out(table);
   }
-  const std::string foreign = co_await foreign_endpoints(shown);
-  if (!are_ready || !foreign.empty()) throw exit_error(exit_code::negative, foreign);
+  std::string remark = co_await foreign_endpoints(shown);
+  if (remark.empty() && !are_ready) remark = advice_on_leader(answered);
+  if (!are_ready || !remark.empty()) throw exit_error(exit_code::negative, remark);
 }
 
 awaitable<void> commands::members() {

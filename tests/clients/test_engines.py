@@ -1,6 +1,7 @@
 """The Python client and lockstep-ctl call a service under the sequencer, and under a leader with followers."""
 
 import json
+import shutil
 
 from group import GroupCase, main, until
 import lockstep
@@ -54,6 +55,15 @@ class Engines(GroupCase):
         self.add(3)
         self.assertEqual(self.watch.poll(60).value, {"now": 3})
         self.assertIn("node 1 leads term 4; all sessions have ended", self.ctl("transfer", "1", "--force"))
+
+    def test_status_advises_a_transfer_after_the_leader_was_emptied(self) -> None:
+        self.begin("shipping")
+        self.kill(1)
+        shutil.rmtree(self.root / "sample-1")
+        self.start(1, "shipping")
+        until(lambda: "use `transfer ID`" in self.attempt(*self.ctl_command("status")).stderr)
+        self.ctl("transfer", "2")
+        until(lambda: self.attempt(*self.ctl_command("status")).returncode == 0)
 
 
 if __name__ == "__main__":
