@@ -214,6 +214,10 @@ TEST_P(raft_service_object, reports_a_missing_quorum_and_another_cluster_as_plai
   open({2}, "\x1b[2Jother");
   EXPECT_THAT(events_of(1), AllOf(ContainsRegex("! no connection to node 2: .*cluster"), Not(HasSubstr("\x1b"))));
   EXPECT_THAT(events_of(2), ContainsRegex("! no connection to node 1: .*cluster"));
+  run.in().run_for(4s);
+  const std::string why = all[1].self->not_ready();
+  EXPECT_THAT(why, AllOf(ContainsRegex("^no leader: .*; node 2: .*cluster"), Not(HasSubstr("\x1b"))));
+  EXPECT_THAT(events_of(1), HasSubstr("! " + why)) << "a new reason is reported too";
 }
 
 TEST_P(service_object, has_metrics_as_prometheus_text) {

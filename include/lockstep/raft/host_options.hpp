@@ -67,7 +67,7 @@ struct host_status {
   std::size_t ready = 0;      ///< see node_status::not_ready
   std::size_t led = 0;        ///< by this machine
   std::uint64_t repairs = 0;  ///< see node_status::repairs
-  std::string not_ready;      ///< one of the groups that are not, and why; empty: all are
+  std::string not_ready;      ///< one group that is not and why, then the failed connections; empty: all are
 };
 
 }  // namespace lockstep::raft

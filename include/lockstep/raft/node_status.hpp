@@ -59,6 +59,7 @@ struct member_status {
   index_t match = 0;
   index_t lag = 0;                 ///< how many records are not known to be durable there
   bool has_full_priority = false;  ///< it is connected, and has announced a core_options::priority of 100
+  bool catches_up = false;  ///< it last reported that it is new, empty or damaged, and waits for a leader's records
 };
 
 /// The state of a node, for monitoring. Plain data.
@@ -89,7 +90,8 @@ struct node_status {
   /// The last record that this node has found damaged, unless it is repaired. A snapshot stands in for it. 0: none.
   index_t damaged = 0;
   /// Why clients should use another node: this one is removed, in trouble, being repaired, without a group or a leader,
-  /// behind its leader, or its certificate has expired. Empty: it is ready.
+  /// behind its leader, or its certificate has expired. Empty: it is ready. "no leader: " is followed by what prevents
+  /// an election: missing connections, voters that wait to be filled, and the last refusal.
   std::string not_ready;
   std::uint64_t repairs = 0;  ///< since open(): repaired ranges of records, replaced snapshots, and full node repairs
   bool unfilled = false;      ///< it was empty or removed, and does not vote until a leader has filled it

@@ -114,6 +114,12 @@ awaitable<host_status> basic_host_base<Env>::status() {
   for (const auto& each : threads_) {
     if (!callers_.is_closed()) co_await run_on(each->executor(), each->add_status(sum));
   }
+  if (sum.not_ready.empty()) co_return sum;
+  // A group only waits for the shared connection, and does not learn why that fails.
+  for (const mux::machine_status& each : machines()) {
+    if (each.connected || each.trouble.empty()) continue;
+    sum.not_ready += "; machine " + std::to_string(each.id) + ": " + lockstep::detail::without_controls(each.trouble);
+  }
   co_return sum;
 }
 

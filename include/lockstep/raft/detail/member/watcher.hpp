@@ -6,6 +6,7 @@
 #include <functional>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 
 namespace lockstep::raft::detail {
@@ -29,8 +30,8 @@ class member_watcher {
   const std::function<void(const member_event&)> report_;
   node_id leader_ = 0;
   term_t term_ = 0;
-  std::optional<time_point> leaderless_since_;
-  bool has_reported_no_leader_ = false;
+  std::optional<time_point> reason_due_;        // set while there is no leader
+  std::set<std::string> reasons_;               // for having no leader, that were reported since there was one
   std::map<node_id, std::string> unreachable_;  // with the reason that was reported
   index_t snapshot_ = 0;
   bool is_removed_ = false;

@@ -3,8 +3,8 @@
 
 #include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/raft/detail/member/watcher.hpp"
+#include "lockstep/raft/detail/node/health.hpp"
 
-#include <algorithm>
 #include <utility>
 
 namespace lockstep::raft::detail {
@@ -27,27 +27,27 @@ LOCKSTEP_DECL time_point member_watcher::look(const node_status& status, time_po
 
 LOCKSTEP_DECL time_point member_watcher::look_at_leader(const node_status& status, time_point now) {
   constexpr duration patience = std::chrono::seconds(3);  // an ordinary election is no trouble
+  constexpr std::size_t most_reasons = 100;
   if (status.core.leader != 0) {
-    if (status.core.leader != leader_ || status.core.term != term_ || has_reported_no_leader_) {
+    if (status.core.leader != leader_ || status.core.term != term_ || !reasons_.empty()) {
       leader_ = status.core.leader;
       term_ = status.core.term;
       report(about::leader, false, "node " + std::to_string(leader_) + " leads in term " + std::to_string(term_));
     }
-    leaderless_since_.reset();
-    has_reported_no_leader_ = false;
+    reason_due_.reset();
+    reasons_.clear();
     return time_point::max();
   }
-  if (!leaderless_since_) leaderless_since_ = now;
-  if (now < *leaderless_since_ + patience) return *leaderless_since_ + patience;
-  if (!std::exchange(has_reported_no_leader_, true) && !status.removed) {
-    const auto connected = std::count_if(status.members.begin(), status.members.end(),
-                                         [](const member_status& each) { return each.connected; });
-    std::string why = "this node is connected to " + std::to_string(connected) + " of the " +
-                      std::to_string(status.members.size()) + " other members";
-    if (status.members.empty() || status.unfilled) why = status.not_ready;
-    if (status.members.empty() && status.refill == 0) why = "this node waits to be added to a group";
-    report(about::leader, true, "no leader: " + why);
-  }
+  if (!reason_due_) reason_due_ = now + patience;
+  if (now < *reason_due_) return *reason_due_;
+  if (status.removed) return time_point::max();
+  std::string why = status.members.empty() || status.unfilled ? status.not_ready : why_no_leader(status);
+  if (status.members.empty() && status.refill == 0) why = "this node waits to be added to a group";
+  if (reasons_.contains(why)) return time_point::max();
+  if (reasons_.size() == most_reasons) reasons_.clear();
+  reasons_.insert(why);
+  reason_due_ = now + patience;
+  report(about::leader, true, "no leader: " + why);
   return time_point::max();
 }
 

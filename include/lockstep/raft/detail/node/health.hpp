@@ -1,6 +1,7 @@
 // Whether a Raft node keeps up with its disk and its leader, and why it is not ready. See node_status::not_ready.
 #pragma once
 
+#include "lockstep/base/member_event.hpp"
 #include "lockstep/raft/node_status.hpp"
 #include "lockstep/state/detail/readiness.hpp"
 
@@ -54,13 +55,32 @@ class node_health : public lockstep::detail::disk_watch, public lockstep::detail
   int lateness_ = 0;
 };
 
+/// What this node knows of the obstacles to an election, as one line.
+inline std::string why_no_leader(const node_status& of) {
+  std::size_t connected = 0;
+  std::string obstacles;
+  for (const member_status& each : of.members) {
+    const std::string name = "node " + std::to_string(each.id);
+    if (each.connected) {
+      ++connected;
+      if (each.votes && each.catches_up) obstacles += "; " + name + " does not vote until a leader has filled it";
+    } else if (!each.trouble.empty() && (of.refused.empty() || !each.trouble.starts_with(of.refused))) {
+      obstacles += "; " + (each.trouble.starts_with(name + ": ") ? "" : name + ": ") + each.trouble;
+    }
+  }
+  // A refused member reconnects again and again, so its `trouble` comes and goes.
+  if (!of.refused.empty()) obstacles += "; the last refusal: " + of.refused;
+  return "this node is connected to " + std::to_string(connected) + " of the " + std::to_string(of.members.size()) +
+         " other members" + lockstep::detail::without_controls(std::move(obstacles));
+}
+
 inline std::string why_not_ready(const node_status& of, bool lags) {
   if (of.removed) return "this node was removed from its group";
   if (!of.trouble.empty()) return of.trouble;
   if (of.refill != 0) return "this node has lost records, and does not vote until a leader has repaired it";
   if (of.core.members.voters.incoming.empty()) return "this node belongs to no group yet";
   if (of.unfilled) return "this node has met an existing group, and waits for its leader to add or fill it";
-  if (of.core.leader == 0) return "no leader";
+  if (of.core.leader == 0) return "no leader: " + why_no_leader(of);
   if (!lags) return {};
   return of.core.role == role::leader ? "still applying what is committed"
                                       : "this node lacks records that its leader has committed";

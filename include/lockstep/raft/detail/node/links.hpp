@@ -352,6 +352,7 @@ member_status node_links<Env>::status_of(node_id id, index_t last) const {
   made.id = id;
   made.votes = members.voters.contains(id);
   made.connected = connected(id);
+  made.catches_up = catches_up(id);
   made.has_full_priority = node_.checks().has_ability(id, ability::has_full_priority);
   if (const auto where = members.addresses.find(id); where != members.addresses.end()) made.address = where->second;
   if (const auto peer = remotes_.find(id); peer != remotes_.end()) {
