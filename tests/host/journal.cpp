@@ -192,6 +192,48 @@ TEST(journal, a_full_disk_begins_a_checkpoint) {
   EXPECT_GT(c.journal->log().first_index(), copies * 3 / 4);
 }
 
+TEST(journal, leaves_a_nearly_full_disk_to_the_logs_until_there_is_room_again) {
+  journaled_logs c;
+  c.options.log.segment_bytes = 256 << 10;
+  c.options.checkpoint_bytes = 4 << 20;
+  ASSERT_EQ(c.restart(), "");
+  c.append(*c.b, "idle");
+  for (int round = 0; round < 10; ++round) c.fill_segment();
+  c.machine.storage.set_capacity(c.machine.storage.used() + (100 << 10));
+  c.world.run_for(1s);
+  c.append(*c.a, "notices the disk");
+  c.world.run_for(1s);
+  c.append(*c.a, "is not copied");
+  EXPECT_EQ(c.journal->log().size_bytes(), log_format::segment_header_bytes);
+  EXPECT_GT(c.machine.storage.free_space().value(), 600U << 10);
+
+  const std::string acknowledged = c.text_of(*c.a);
+  ASSERT_EQ(c.restart(), "");
+  EXPECT_TRUE(c.text_of(*c.a) == acknowledged);
+  EXPECT_EQ(c.text_of(*c.b), "idle");
+
+  c.append(*c.a, "is not copied");
+  c.machine.storage.set_capacity(1 << 30);
+  c.world.run_for(1s);
+  c.append(*c.a, "is copied");
+  EXPECT_EQ(c.journal->log().last().index, c.journal->log().first_index());
+}
+
+TEST(journal, a_log_whose_copies_were_dropped_for_space_is_truncated_without_a_record) {
+  journaled_logs c;
+  ASSERT_EQ(c.restart(), "");
+  for (const char* const text : {"1", "2"}) c.append(*c.a, text);
+  c.machine.storage.set_capacity(c.machine.storage.used() + (32 << 10));
+  c.world.run_for(1s);
+  c.append(*c.b, "notices the disk");
+  c.world.run_for(1s);
+  c.machine.storage.set_capacity(1 << 30);
+  c.run(c.a->truncate_suffix(1));
+  EXPECT_EQ(c.journal->log().last(), c.journal->log().base());
+  ASSERT_EQ(c.restart(), "");
+  EXPECT_EQ(c.text_of(*c.a), "1");
+}
+
 // Linux reports a failed write-back only to the descriptors that were open by then, once another program has seen it.
 TEST(journal, a_segment_is_synced_through_a_descriptor_from_the_time_of_its_first_write) {
   journaled_logs c;

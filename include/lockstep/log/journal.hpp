@@ -53,6 +53,8 @@ struct journal_options {
 ///   journal.
 /// - A record reaches the disk twice if its log keeps it for more than 30 s, journal_options::checkpoint_bytes, or four
 ///   full segments.
+/// - While the disk has room for fewer than four of the journal's segments, the journal empties itself, and each log
+///   syncs its own writes. It looks at the disk only when a log writes.
 /// - A failed write or sync fails the journal, and each log with its next write. Damage to the journal keeps it closed.
 ///
 /// Thread safety: its logs may run on any threads. Use the other calls on the environment's executor only.
@@ -93,6 +95,10 @@ class basic_journal final : public shared_sync {
   static constexpr duration longest_copy = std::chrono::seconds(30);
   // For each log. They keep a descriptor each.
   static constexpr std::size_t most_sealed = 4;
+  // The journal may keep this many of its segments after a checkpoint: a partly needed one, the active one, and two for
+  // reuse. With less free space, it leaves the disk to the logs.
+  static constexpr std::uint64_t least_free_segments = 4;
+  static constexpr duration space_period = std::chrono::milliseconds(250);
 
   struct segment {
     std::string path;
@@ -142,7 +148,9 @@ class basic_journal final : public shared_sync {
   [[nodiscard]] std::uint64_t stretch_bytes() const noexcept {
     return std::min(options_.log.segment_bytes, options_.checkpoint_bytes);
   }
+  void measure_space();
   void wake_checkpoints();
+  awaitable<void> drop_active_segment(index_t last_copy);
   awaitable<void> run_checkpoints();
   [[nodiscard]] error_code failure() const noexcept { return failure_ ? failure_ : log_->failure(); }
   awaitable<void> close_parts();
@@ -154,6 +162,9 @@ class basic_journal final : public shared_sync {
   std::map<std::string, served_log, std::less<>> logs_;  // by their directories, relative to root_
   std::deque<stretch> stretches_;
   std::uint64_t copied_bytes_ = 0;  // since the last stretch
+  time_point measure_at_{};
+  bool is_short_ = false;  // of space; no write is copied
+  index_t dropped_ = 0;    // drop_active_segment() has durably removed the copies up to this one
   bool is_closing_ = false;
   error_code failure_;
   byte_buffer head_;               // reused by try_copy()

@@ -60,6 +60,7 @@ template <environment Env>
 awaitable<error_code> basic_journal<Env>::copy_or_sync(const std::string& path, std::uint64_t offset,
                                                        std::span<const bytes_view> written) {
   if (failure()) co_return failure();
+  measure_space();
   const std::string_view name = relative(path);
   auto known = logs_.find(detail::directory_of(name));
   if (known == logs_.end()) known = logs_.emplace(detail::directory_of(name), served_log()).first;
@@ -79,6 +80,7 @@ awaitable<error_code> basic_journal<Env>::copy_or_sync(const std::string& path, 
   if (file->first_needed == 0) file->first_needed = copy;
   if (copied_bytes_ >= stretch_bytes()) {
     copied_bytes_ = 0;
+    measure_at_ = env_.now();
     stretches_.push_back({copy, env_.now() + longest_copy});
     wake_checkpoints();
   }
@@ -90,9 +92,10 @@ awaitable<error_code> basic_journal<Env>::copy_or_sync(const std::string& path, 
   co_return error_code();
 }
 
-// Returns 0 if the journal or its disk has no room for the write.
+// Returns 0 if the journal or its disk has too little room for the write.
 template <environment Env>
 index_t basic_journal<Env>::try_copy(std::string_view path, std::uint64_t offset, std::span<const bytes_view> written) {
+  if (is_short_) return 0;
   head_.clear();
   field_writer(head_).text(path).number(offset);
   parts_.assign(1, head_.view());
@@ -123,7 +126,7 @@ awaitable<error_code> basic_journal<Env>::sync_and_void(const std::string& direc
   const error_code ec = co_await sync_each(known->second.segments);
   if (ec) co_return ec;
   try {
-    if (last_copy != 0) {
+    if (last_copy > dropped_) {
       while (!log_->has_room_for(log_format::record_bytes(name.size()))) co_await log_->make_room();
       const position voided = log_->append(0, as_bytes(name), detail::journal_release);
       co_await log_->durable(voided.index);
@@ -228,6 +231,22 @@ auto basic_journal<Env>::needing(index_t last_copy) const -> std::vector<segment
 }
 
 template <environment Env>
+void basic_journal<Env>::measure_space() {
+  const time_point now = env_.now();
+  if (now < measure_at_) return;
+  measure_at_ = now + space_period;
+  std::optional<std::uint64_t> free;
+  if constexpr (requires { env_.free_space(root_); }) free = env_.free_space(root_);
+  const bool was_short = std::exchange(is_short_, free && *free / least_free_segments < options_.log.segment_bytes);
+  if (is_short_ != was_short) log_->save_space(is_short_);
+  if (!is_short_ || log_->last() == log_->base()) return;
+  const index_t last = log_->last().index;
+  if (stretches_.empty() || stretches_.back().last != last) stretches_.push_back({last, now});
+  copied_bytes_ = 0;
+  wake_checkpoints();
+}
+
+template <environment Env>
 void basic_journal<Env>::wake_checkpoints() {
   checkpoint_timer_.cancel();
   if (!stretches_.empty() && !is_closing_ && checkpoints_.idle()) checkpoints_.spawn(run_checkpoints());
@@ -240,7 +259,7 @@ awaitable<void> basic_journal<Env>::run_checkpoints() {
   while (!stretches_.empty() && !is_closing_ && !failure()) {
     const stretch oldest = stretches_.front();
     std::vector<segment_ptr> files = needing(oldest.last);
-    const bool has_room = stretches_.size() * stretch_bytes() < options_.checkpoint_bytes;
+    const bool has_room = !is_short_ && stretches_.size() * stretch_bytes() < options_.checkpoint_bytes;
     if (!files.empty() && has_room && env_.now() < oldest.due) {
       files.clear();  // each keeps its file's space
       checkpoint_timer_.expires_at(oldest.due);
@@ -252,10 +271,20 @@ awaitable<void> basic_journal<Env>::run_checkpoints() {
     stretches_.pop_front();
     try {
       (void)co_await log_->compact_prefix(oldest.last + 1);
+      if (is_short_ && stretches_.empty()) co_await drop_active_segment(oldest.last);
     } catch (const system_error& error) {
       failure_ = error.code();
     }
   }
+}
+
+// No log may need a copy up to `last_copy`. Without room for a new segment, the next measure_space() tries again.
+template <environment Env>
+awaitable<void> basic_journal<Env>::drop_active_segment(index_t last_copy) {
+  co_await log_->sync();
+  co_await log_->begin_segment();
+  const index_t first = co_await log_->compact_prefix(last_copy + 1);
+  dropped_ = first - 1;
 }
 
 }  // namespace lockstep
