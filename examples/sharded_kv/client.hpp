@@ -34,12 +34,15 @@ class client {
     }
   }
 
-  /// Retries for up to `limit`, but never sends a change again that may have been applied.
+  /// Retries for up to `limit`, but never sends a change again that may have been applied. At the limit it returns a
+  /// leader's refusal, if there is one: the other machines only say that they do not lead.
   awaitable<answer> ask(raft::kv::command wanted, duration limit) {
     byte_buffer request;
     encode(request, wanted);
     const time_point deadline = saturating_add(env_.now(), limit);
     node_id to = leaders_.empty() ? 0 : leader_of(wanted.key);
+    node_id refused_by = 0;  // a leader, until it answers otherwise
+    answer refusal;
     for (std::size_t attempts = 1;; ++attempts) {
       if (!machines_.contains(to)) to = machines_.begin()->first;
       node_id leader = 0;
@@ -51,10 +54,19 @@ class client {
         got.text +=
             "; no given address has reached machine " + std::to_string(leader) + ", which leads the key's shard";
       }
+      if (refused_by == to) refused_by = 0;
+      if (got.is == verdict::not_done && named == to) {
+        refused_by = to;
+        refusal = got;
+      }
       const bool follows_hint = named != 0 && (named != to || got.is == verdict::done);
       to = follows_hint ? named : next_after(to);
       if (!leaders_.empty()) leader_of(wanted.key) = to;
-      if (got.is != verdict::not_done || env_.now() >= deadline) co_return got;
+      if (got.is != verdict::not_done) co_return got;
+      if (env_.now() >= deadline) {
+        if (refused_by != 0) co_return refusal;
+        co_return got;
+      }
       if (attempts % machines_.size() == 0) co_await sleep_for(env_, std::chrono::milliseconds(50));
     }
   }

@@ -191,6 +191,25 @@ class FullDisk(Case):
         self.write_until(system, lambda: not system.try_put("large", noise(100_000)), 100_000)
         self.make_room(system, restart=system.running[1].poll() is not None)
 
+    def test_sharded_kv_with_all_disks_full(self) -> None:
+        system = Sharded(self)
+        for node in system.founders:
+            self.mount(system.data(node), 16 << 20)
+        system.start()
+        system.await_leaders()
+        value = self.root / "value"
+        value.write_text(noise(STEP))
+
+        def put(key: str, timeout: str) -> str:
+            line = f"sharded_kv --endpoints {system.peers()} --timeout {timeout} put {key} --file {value}"
+            return self.attempt(*line.split()).stderr
+
+        refused = next(key for key in map(str, itertools.count()) if NO_SPACE in put(key, "2s"))
+        for milliseconds in range(500, 900, 50):  # the last attempt reaches the leader, or a follower
+            self.assertNotIn("not the leader", put(refused, f"{milliseconds}ms"))
+        for node in system.founders:
+            self.assertLess(sum(each.stat().st_blocks for each in (system.data(node) / "journal").iterdir()), 2048)
+
 
 if __name__ == "__main__":
     if "OPERATIONS_HAS_NAMESPACE" not in os.environ:
