@@ -84,6 +84,27 @@ class Backup(Case):
     def test_prkdb(self) -> None:
         self.restore_leader_from_copy(Prkdb(self))
 
+    def test_prkdb_after_a_promotion(self) -> None:
+        system = Prkdb(self)
+        self.begin(system)
+        self.output("prkdb", "promote", "--addr", system.address(2))
+        self.check(system)
+        system.stop(1)
+        self.follow("archive", data=system.data(1), backup="backup")
+        system.lose()
+        self.output("rm", "-r", str(system.data(1)))
+        self.follow("unpack", data=system.data(1), backup="backup")
+        for name in "role", "successor":
+            (system.data(1) / name).unlink(missing_ok=True)
+        self.assertIn("the last leader of this data is node-2", self.attempt(*system.command(1)).stderr)
+        system.data(1).rename(system.data(2))
+        system.leader = 2
+        system.start(2)
+        system.start(1)
+        system.put("restored")
+        for key in "saved", "later", "restored":
+            system.expect(key)
+
     def test_prkdb_cluster(self) -> None:
         self.restore_raft_group(PrkdbCluster(self))
 
