@@ -1,5 +1,6 @@
 #include "chat/agreement.hpp"
 
+#include "chat/protocol.hpp"
 #include "chat/record.hpp"
 #include "kit/output.hpp"
 
@@ -24,15 +25,17 @@ class file {
 
   /// Returns the next message if it continues the order.
   std::optional<ordered_message> next() {
-    std::string line;
-    if (!trouble_.empty() || !std::getline(from_, line)) {
+    if (!trouble_.empty()) return std::nullopt;
+    if (!from_.getline(buffer_.data(), static_cast<std::streamsize>(buffer_.size()))) {
       if (from_.bad()) throw std::system_error(errno, std::generic_category(), "cannot read " + path_);
+      if (!from_.eof()) trouble_ = fmt::format("line {} is too long for a message", last_.index + 1);
       return std::nullopt;
     }
     if (from_.eof()) {  // a node is still writing this line
       note_ = fmt::format("the last line, {}, is incomplete", last_.index + 1);
       return std::nullopt;
     }
+    const std::string_view line(buffer_.data(), static_cast<std::size_t>(from_.gcount()) - 1);
     if (line.find_first_not_of(" \t\r") == std::string::npos && from_.peek() == std::ifstream::traits_type::eof()) {
       note_ = "an empty line at the end";  // as an editor leaves it
       return std::nullopt;
@@ -59,6 +62,7 @@ class file {
  private:
   const std::string path_;
   std::ifstream from_;
+  std::string buffer_ = std::string(8 * max_text_bytes, '\0');  // JSON writes a byte as six at most
   position last_;
   std::string trouble_;
   std::string note_;

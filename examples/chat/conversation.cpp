@@ -155,8 +155,10 @@ awaitable<std::string> conversation::who() {
 
 // --- lines
 
+constexpr std::size_t longest_line = max_text_bytes + 1;  // a message that begins with a slash is typed with two
+
 line_conversation::line_conversation(real::env& env, client_options options)
-    : conversation(env, std::move(options)), input_(env.get_executor(), "> ") {}
+    : conversation(env, std::move(options)), input_(env.get_executor(), "> ", {}, longest_line) {}
 
 awaitable<void> line_conversation::read() {
   for (;;) {
@@ -165,7 +167,13 @@ awaitable<void> line_conversation::read() {
       spdlog::error("no node accepts messages: the rest of the input is not read");
       break;
     }
-    std::optional<std::string> line = co_await input_.next();
+    std::optional<std::string> line;
+    try {
+      line = co_await input_.next();
+    } catch (const examples::line_too_long&) {
+      refuse(fmt::format("not sent: a line has more than {} bytes", max_text_bytes));
+      continue;
+    }
     if (!line) break;
     if (line->starts_with("/history") || line->starts_with("/who")) co_await me_.wait_until_connected();
     const bool quits = co_await obey(std::move(*line));

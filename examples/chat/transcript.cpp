@@ -65,6 +65,7 @@ void transcript::scan() {
       last_ = found->at;
     }
     rest.erase(0, begin);
+    if (rest.size() >= piece) break;  // no message has such a line
   }
   dropped_ = written_ - offset_of(ends_.size() + 1);
   if (dropped_ == 0) return;

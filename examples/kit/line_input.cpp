@@ -124,11 +124,13 @@ std::string completion(std::string_view typed, const std::vector<std::string>& c
 
 }  // namespace
 
-line_input::line_input(const asio::any_io_executor& executor, std::string prompt, std::vector<std::string> commands)
+line_input::line_input(const asio::any_io_executor& executor, std::string prompt, std::vector<std::string> commands,
+                       std::size_t most_bytes)
     : prompt_(std::move(prompt)),
       commands_(std::move(commands)),
       interactive_(is_terminal(STDIN_FILENO) && is_terminal(STDOUT_FILENO)),
-      input_(executor, STDIN_FILENO) {
+      input_(executor, STDIN_FILENO),
+      lines_(most_bytes) {
   if (!interactive_) return;
   self_ = std::make_shared<line_input*>(this);
   signals_.emplace(executor, SIGCONT, SIGWINCH);

@@ -33,7 +33,9 @@ class line_input {
   /// On a terminal it sets the process's LC_CTYPE: use_utf8().
   /// @param prompt  shown on a terminal only.
   /// @param commands  Tab completes the first word of a line to one of these.
-  line_input(const asio::any_io_executor& executor, std::string prompt, std::vector<std::string> commands = {});
+  /// @param most_bytes  of a line from a pipe or a file.
+  line_input(const asio::any_io_executor& executor, std::string prompt, std::vector<std::string> commands = {},
+             std::size_t most_bytes = line_splitter::usual_limit);
   line_input(const line_input&) = delete;
   ~line_input();
 
@@ -42,6 +44,7 @@ class line_input {
 
   /// The next line, without its end; nothing at the end of the input. The last line may lack its newline.
   /// @throws std::invalid_argument: a pipe brings text in an encoding that is not understood.
+  /// @throws line_too_long, without waiting for that line's end. The next call returns the line after it.
   awaitable<std::optional<std::string>> next();
 
   /// Writes to standard output at once, above the line that is edited, as tell() does.

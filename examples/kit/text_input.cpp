@@ -8,6 +8,7 @@
 
 #include "kit/utf8.hpp"
 #include "kit/value_argument.hpp"
+#include "kit/values.hpp"
 
 namespace lockstep::examples {
 namespace {
@@ -125,13 +126,14 @@ void line_splitter::finish() {
   unfinished_ += decoder_.finish();
   split(known);
   if (unfinished_.ends_with('\r')) unfinished_.pop_back();
-  if (!unfinished_.empty()) lines_.push_back(std::exchange(unfinished_, {}));
+  if (!unfinished_.empty()) end_line(std::exchange(unfinished_, {}));
 }
 
 std::optional<std::string> line_splitter::take() {
   if (lines_.empty()) return std::nullopt;
-  std::string line = std::move(lines_.front());
+  std::optional<std::string> line = std::move(lines_.front());
   lines_.pop_front();
+  if (!line) throw line_too_long("a line is longer than " + format_size(static_cast<double>(most_bytes_)));
   return line;
 }
 
@@ -152,10 +154,18 @@ void line_splitter::split(std::size_t from) {
   std::size_t begin = 0;
   for (std::size_t end; (end = find_end(from)) != std::string::npos; from = begin) {
     const bool has_cr = end_ == line_end::lf && end > begin && unfinished_[end - 1] == '\r';
-    lines_.push_back(unfinished_.substr(begin, end - begin - (has_cr ? 1 : 0)));
+    end_line(std::string_view(unfinished_).substr(begin, end - begin - (has_cr ? 1 : 0)));
     begin = end + 1;
   }
   unfinished_.erase(0, begin);
+  const std::size_t bytes = unfinished_.size() - (unfinished_.ends_with('\r') ? 1 : 0);
+  if (bytes > most_bytes_ && !std::exchange(is_skipping_, true)) lines_.emplace_back();
+  if (is_skipping_) unfinished_.erase(0, bytes);
+}
+
+void line_splitter::end_line(std::string_view line) {
+  if (std::exchange(is_skipping_, false)) return;
+  lines_.push_back(line.size() > most_bytes_ ? std::nullopt : std::optional<std::string>(line));
 }
 
 // --- whole files

@@ -2,6 +2,7 @@
 #include "kit/kv/kv_codec.hpp"
 #include "kit/output.hpp"
 #include "kit/result_file.hpp"
+#include "kit/text_input.hpp"
 #include "raft_replication/ctl.hpp"
 #include "raft_replication/protocol.hpp"
 #include "raft_replication/tables.hpp"
@@ -124,12 +125,10 @@ class pair_reader {
   static constexpr std::size_t most_bytes = std::size_t{4} << 20;
 
   bool read() {
-    std::string line;
-    while (fault_.empty() && std::getline(*from_, line)) {
-      if (++number_ == 1 && line.starts_with("\xef\xbb\xbf")) line.erase(0, 3);  // a byte-order mark
-      if (line.find_first_not_of(" \t\r") == std::string::npos) continue;
+    while (const std::optional<std::string> line = next_line()) {
+      if (line->find_first_not_of(" \t\r") == std::string::npos) continue;
       try {
-        take(json::parse(line));
+        take(json::parse(*line));
         return true;
       } catch (const std::exception&) {
         fault_ = fmt::format(
@@ -137,10 +136,28 @@ class pair_reader {
             name_, number_);
       }
     }
-    if (fault_.empty() && from_->bad()) fault_ = "cannot read " + name_;
     if (fault_.empty() && pairs_ == 0) fault_ = name_ + " has no keys";
     if (fault_.empty() && before_export_) report_gap("its last line is missing");
     return false;
+  }
+
+  /// @return nothing at the end, and after a fault.
+  std::optional<std::string> next_line() try {
+    while (fault_.empty() && lines_.empty() && !from_->eof()) {
+      std::string piece(std::size_t{64} << 10, '\0');
+      from_->read(piece.data(), static_cast<std::streamsize>(piece.size()));
+      piece.resize(static_cast<std::size_t>(from_->gcount()));
+      if (from_->bad()) fault_ = "cannot read " + name_;
+      lines_.add(piece);
+      if (from_->eof()) lines_.finish();
+    }
+    if (!fault_.empty()) return std::nullopt;
+    std::optional<std::string> line = lines_.take();
+    if (line) ++number_;
+    return line;
+  } catch (const std::invalid_argument& error) {
+    fault_ = fmt::format("{}, line {}: {}; the lines before it were imported", name_, number_ + 1, error.what());
+    return std::nullopt;
   }
 
   void take(const json& line) {
@@ -165,6 +182,7 @@ class pair_reader {
   const std::string name_;
   std::ifstream file_;
   std::istream* from_ = &std::cin;
+  examples::line_splitter lines_;
   std::size_t number_ = 0;
   std::size_t pairs_ = 0;
   std::optional<std::size_t> before_export_;  // the pairs before an export whose last line has not come yet

@@ -22,7 +22,13 @@ awaitable<bool> shell::run() {
   try {
     if (input_.interactive()) print("HELP lists the commands.");
     for (;;) {
-      std::optional<std::string> line = co_await input_.next();
+      std::optional<std::string> line;
+      try {
+        line = co_await input_.next();
+      } catch (const examples::line_too_long& error) {
+        print(std::string("ERROR ") + error.what());
+        continue;
+      }
       if (!line) break;
       exit_requested = co_await execute(std::move(*line));
       if (exit_requested) break;

@@ -69,6 +69,23 @@ TEST(line_splitter, gives_a_line_at_once) {
   EXPECT_EQ(splitter.take(), "y");
 }
 
+TEST(line_splitter, refuses_a_line_as_soon_as_it_passes_the_limit_and_continues_after_it) {
+  for (const std::string end : {"\n", "\r\n", "\r"}) {
+    line_splitter splitter(4);
+    for (const char each : "1234" + end + "12345") splitter.add({&each, 1});
+    EXPECT_EQ(splitter.take(), "1234");
+    EXPECT_THROW((void)splitter.take(), line_too_long);
+    splitter.add("67890123");
+    EXPECT_TRUE(splitter.empty()) << "one refusal for one line";
+    splitter.add("4" + end + "next" + end + "whole" + end + "last one");
+    splitter.finish();
+    EXPECT_EQ(splitter.take(), "next");
+    EXPECT_THROW((void)splitter.take(), line_too_long);
+    EXPECT_THROW((void)splitter.take(), line_too_long);
+    EXPECT_TRUE(splitter.empty());
+  }
+}
+
 TEST(clean_text, is_utf8_with_plain_spaces_and_line_ends) {
   EXPECT_EQ(clean_text("\xef\xbb\xbfport:\u00a05001\r\nhost: é\r"), "port: 5001\nhost: é\n");
   EXPECT_EQ(clean_text(utf16(u"port: 5001\r\nhost: 🦀", false, true)), "port: 5001\nhost: 🦀");

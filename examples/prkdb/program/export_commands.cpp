@@ -68,6 +68,8 @@ class import_file {
     return std::nullopt;
   } catch (const error& why) {
     throw error(why.kind(), name + ": " + why.what());
+  } catch (const line_too_long& why) {
+    throw error(fault::too_large, name + ": " + why.what());
   } catch (const std::invalid_argument& why) {
     throw error(fault::invalid, name + ": " + why.what());
   }
@@ -88,13 +90,11 @@ class import_file {
   }
 
   std::optional<std::string> next_line() {
-    for (std::size_t bytes = 0; lines_.empty() && std::feof(file_.get()) == 0;) {
-      if (bytes > 8 * max_value_bytes) throw error(fault::too_large, "a line is longer than 32 MiB");
+    while (lines_.empty() && std::feof(file_.get()) == 0) {
       std::string piece(std::size_t{64} << 10, '\0');
       piece.resize(std::fread(piece.data(), 1, piece.size(), file_.get()));
       if (std::ferror(file_.get()) != 0) fail();
       if (copy_ && std::fwrite(piece.data(), 1, piece.size(), copy_.get()) != piece.size()) fail();
-      bytes += piece.size();
       lines_.add(piece);
       if (std::feof(file_.get()) != 0) lines_.finish();
     }
