@@ -1,6 +1,5 @@
 #include "chat/narrator.hpp"
 
-#include "kit/doorkeeper.hpp"
 #include "kit/output.hpp"
 
 #include <asio/post.hpp>
@@ -66,18 +65,6 @@ void narrator::hear_of_connection(const mesh_event& what) {
       break;
     case mesh_event::what::unreachable: log_.node->warn("{}", text); break;
   }
-}
-
-std::function<void(const server_event&)> refusal_logger(std::shared_ptr<spdlog::logger> log) {
-  return [to = std::move(log), told = std::set<std::string>()](const server_event& what) mutable {
-    if (what.kind != server_event_kind::refused || what.error == asio::error::eof) return;
-    const examples::portless_event from(what);
-    constexpr std::size_t most = 100;
-    if (told.size() == most) told.clear();
-    if (told.insert(from.text).second) {
-      to->warn("Refused a connection of {}: {}", from.host, examples::escape(from.text));
-    }
-  };
 }
 
 }  // namespace lockstep::chat

@@ -6,7 +6,6 @@
 #include <lockstep/election/node.hpp>
 #include <lockstep/membership/core.hpp>
 #include <lockstep/rpc/mesh.hpp>
-#include <lockstep/rpc/server.hpp>
 
 #include <functional>
 #include <memory>
@@ -36,8 +35,5 @@ class narrator {
   bool joins_ = false;
   std::set<std::string> acknowledged_;  // since they were last connected
 };
-
-/// Returns a server's event handler that logs refused connections, once for each reason.
-std::function<void(const server_event&)> refusal_logger(std::shared_ptr<spdlog::logger> log);
 
 }  // namespace lockstep::chat

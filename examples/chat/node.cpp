@@ -92,7 +92,7 @@ awaitable<void> serve_node(real::env& env, stop_signal& signal, const node_comma
   serving.channel = messages->hello();
   serving.channel.idle_timeout = 30s;  // clients and nodes send keepalives more often
   serving.drain_timeout = 1s;
-  serving.on_event = refusal_logger(log.membership);
+  serving.on_event = examples::refusal_logger(log.membership);
   doorkeeper door;
   door.watch(serving, serving.max_connections / 2, [](const peer_info& of) { return of.purpose == client_purpose; });
   server clients(env, acceptor ? std::move(*acceptor) : listen_on(env, where), std::move(serving));

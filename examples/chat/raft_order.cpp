@@ -6,6 +6,7 @@
 #include "kit/logging.hpp"
 #include "kit/members/registrar.hpp"
 #include "kit/output.hpp"
+#include "kit/readiness_log.hpp"
 
 #include <lockstep/async/gate.hpp>
 #include <lockstep/async/task_group.hpp>
@@ -99,7 +100,9 @@ class raft_order final : public order {
   [[nodiscard]] std::string trouble() const override {
     const std::string outside = registrar_->why_outside();
     if (!outside.empty()) return outside;
-    return leader() == 0 ? no_leader(*options_.others, "") : member_->node().status().not_ready;
+    const std::string why = member_->node().status().not_ready;
+    const std::string found = leader() == 0 ? options_.others->trouble() : "";
+    return found.empty() ? why : why + "; " + found;
   }
   [[nodiscard]] std::uint64_t repairs() const override { return member_->node().status().repairs; }
 
@@ -208,6 +211,8 @@ class raft_order final : public order {
     node_id leads = 0;
     epoch_t campaign_term = 0;
     bool was_ready = false;  // under this leader; trouble() costs too much to call it after every step
+    examples::readiness_log readiness(log_.node);
+    time_point look_at{};
     for (;;) {
       const auto& core = member_->node().core();
       if (core.role() == raft::role::candidate && std::exchange(campaign_term, core.term()) != core.term()) {
@@ -231,7 +236,11 @@ class raft_order final : public order {
         was_ready = true;
         listener_.status_changed();
       }
-      if (const std::error_code ec = co_await member_->node().changed(env_.now() + 10s)) co_return;
+      if (const time_point now = env_.now(); now >= look_at) {
+        readiness.look(trouble(), now);
+        look_at = now + examples::readiness_log::period;
+      }
+      if (const std::error_code ec = co_await member_->node().changed(look_at)) co_return;
     }
   }
 

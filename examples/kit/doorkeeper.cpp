@@ -1,5 +1,7 @@
 #include "kit/doorkeeper.hpp"
 
+#include "kit/output.hpp"
+
 namespace lockstep::examples {
 
 void doorkeeper::watch(server_options& serving, std::size_t most, std::function<bool(const peer_info&)> is_client) {
@@ -27,6 +29,18 @@ portless_event::portless_event(const server_event& what)
     : host(what.peer.address.substr(0, what.peer.address.rfind(':'))), text(what.text) {
   const std::string& from = what.peer.address;
   if (const std::size_t at = text.find(from); at != std::string::npos) text.replace(at, from.size(), host);
+}
+
+std::function<void(const server_event&)> refusal_logger(std::shared_ptr<spdlog::logger> log) {
+  return [to = std::move(log), told = std::set<std::string>()](const server_event& what) mutable {
+    if (what.kind != server_event_kind::refused || what.error == asio::error::eof) return;
+    const portless_event from(what);
+    constexpr std::size_t most = 100;
+    if (told.size() == most) told.clear();
+    if (told.insert(from.text).second) {
+      to->warn("Refused a connection of {}: {}", from.host, escape(from.text));
+    }
+  };
 }
 
 }  // namespace lockstep::examples

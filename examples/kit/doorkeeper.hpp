@@ -3,6 +3,8 @@
 
 #include <lockstep/rpc/server.hpp>
 
+#include <spdlog/spdlog.h>
+
 #include <set>
 
 namespace lockstep::examples {
@@ -25,5 +27,8 @@ struct portless_event {
   std::string host;
   std::string text;
 };
+
+/// For server_options::on_event. It logs each reason for a refusal once, because the peer retries forever.
+std::function<void(const server_event&)> refusal_logger(std::shared_ptr<spdlog::logger> log);
 
 }  // namespace lockstep::examples

@@ -53,6 +53,9 @@ std::string describe(const json& one) {
   for (const char* const key : {"trouble", "notice"}) {
     if (const std::string said = one.value(key, ""); !said.empty()) text += "  " + said + "\n";
   }
+  if (const std::string why = one.value("not_ready", ""); !why.empty() && why != one.value("trouble", "")) {
+    text += "  not ready: " + why + "\n";
+  }
   for (const json& each : one.value("transfers", json::array())) {
     const auto done = each["done"].get<double>();
     const auto size = each["size"].get<double>();

@@ -1,7 +1,9 @@
 #include "live_files/node.hpp"
 
+#include "kit/doorkeeper.hpp"
 #include "kit/logging.hpp"
 #include "kit/output.hpp"
+#include "kit/readiness_log.hpp"
 
 #include <lockstep/async/first_failure.hpp>
 
@@ -57,6 +59,7 @@ awaitable<std::unique_ptr<node>> node::open(real::env& env, node_options options
   server_options serving;
   serving.channel = made->self_.member().hello();
   serving.drain_timeout = 1s;
+  serving.on_event = examples::refusal_logger(log);
   made->server_ = std::make_unique<server>(env, std::move(acceptor), std::move(serving));
   made->self_.member().serve_on(*made->server_);
   co_return made;
@@ -125,6 +128,7 @@ void node::log_lagging_journal() {
 awaitable<void> node::keep_looking() {
   bool has_told = false;
   std::string last_trouble;
+  examples::readiness_log readiness(log_);
   real::env::timer timer(env_);
   for (std::uint64_t seconds = 2;; seconds += 2) {
     timer.expires_after(2s);
@@ -132,6 +136,7 @@ awaitable<void> node::keep_looking() {
     const std::string now = fault();
     const bool is_news = std::exchange(last_trouble, now) != now;
     if (is_news && !now.empty()) log_->error("{}", now);
+    if (now.empty()) readiness.look(not_ready(), env_.now());
     if (watcher_.is_incomplete() && !std::exchange(has_told, true)) log_->warn(watcher::too_few_watches);
     log_conflicts();
     log_lagging_journal();

@@ -62,6 +62,8 @@ class node {
   std::string trouble();
   /// Like trouble(), but being outside the group does not count.
   std::string fault();
+  /// Empty if it is ready.
+  std::string not_ready();
 
   real::env& env_;
   const node_options options_;

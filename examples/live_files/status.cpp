@@ -22,6 +22,12 @@ std::string node::fault() {
          " is gone: nothing is deleted elsewhere for that; start this node again when it is back";
 }
 
+std::string node::not_ready() {
+  if (!users_->is_there() || !store_->is_there()) return fault();
+  const std::string why = registrar_->why_outside();
+  return why.empty() ? escape(self_.member().node().status().not_ready) : why;
+}
+
 node::json node::status() {
   constexpr std::size_t most_paths = 2000;  // an answer is one frame
   constexpr std::size_t most_conflicts = 200;
@@ -35,6 +41,7 @@ node::json node::status() {
   told["to_send"] = self_.to_send();
   told["to_place"] = self_.incoming().waiting();
   told["trouble"] = trouble();
+  told["not_ready"] = not_ready();
   told["notice"] = watcher_.is_incomplete() ? watcher::too_few_watches : "";
   told["stored_bytes"] = self_.space().contents.bytes();
   told["received_bytes"] = self_.contents().counters().received_bytes;
@@ -132,12 +139,7 @@ examples::monitored node::monitor() {
   made.group = [this] { return group_status(); };
   made.status = [this] { return status(); };
   made.metrics = [this] { return metrics(); };
-  made.not_ready = [this]() -> std::string {
-    if (self_.member().node().core().leader() == 0 && registrar_->why_outside().empty()) return "no leader";
-    if (!users_->is_there() || !store_->is_there()) return fault();
-    const std::string why = registrar_->why_outside();
-    return why.empty() ? escape(self_.member().node().status().not_ready) : why;
-  };
+  made.not_ready = [this] { return not_ready(); };
   made.directory = [this] { return options_.state; };
   made.repairs = [this] { return self_.member().node().status().repairs; };
   return made;

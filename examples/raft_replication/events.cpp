@@ -1,5 +1,7 @@
 // What a replica logs and keeps for its page: changes of the group, of its addresses, and refused connections.
+#include "kit/logging.hpp"
 #include "kit/peers.hpp"
+#include "kit/readiness_log.hpp"
 #include "raft_replication/replica.hpp"
 #include "raft_replication/tables.hpp"
 
@@ -83,6 +85,7 @@ awaitable<void> replica::observe() {
   std::string unable_before;
   index_t damaged = 0;
   time_point look_for_troubles{};
+  examples::readiness_log readiness(examples::component_logger("raft"));
   for (;;) {
     const auto& core = node_->core();
     if (core.role() == raft::role::leader) led_at_ = env_.now();
@@ -113,6 +116,7 @@ awaitable<void> replica::observe() {
         unable_before = now_unable;
         log_event(now_unable.empty() ? "can work again" : now_unable);
       }
+      readiness.look(not_ready(), now);
       if (std::exchange(damaged, status.damaged) != status.damaged) {
         log_event(fmt::format("record {} of the log is damaged; a snapshot replaces it. Check the disk", damaged));
       }

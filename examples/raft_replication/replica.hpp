@@ -102,6 +102,7 @@ class replica {
   [[nodiscard]] const replica_counters& counters() const noexcept { return counters_; }
 
  private:
+  [[nodiscard]] std::string why_unanswered() const;
   replica(real::env& env, replica_options options, event_handler on_event);
 
   awaitable<reply> carry_out_encoded(bytes_view bytes, duration limit, const rpc_request& call);

@@ -89,7 +89,7 @@ awaitable<reply> replica::dispatch(request asked, time_point deadline, const rpc
 reply replica::gave_up(reply_code code, std::string why) const {
   reply answer;
   answer.code = code;
-  if (why.empty()) why = not_ready();
+  if (why.empty()) why = why_unanswered();
   if (code == reply_code::outcome_unknown) {
     answer.words = (why.empty() ? "timed out" : why) + "; outcome unknown";
   } else {
@@ -105,7 +105,7 @@ reply replica::to_reply(const raft::group_answer& answer) const {
     return gave_up(reply_code::no_leader, answer.text.empty() ? answer.text : answer.text + "; nothing was changed");
   }
   if (answer.error == errc::overloaded) {
-    const std::string why = not_ready();
+    const std::string why = why_unanswered();
     return gave_up(reply_code::no_leader, why.empty() ? answer.text : why);
   }
   reply made;

@@ -98,14 +98,19 @@ std::string replica::not_ready() const {
   const auto& core = node_->core();
   if (std::string why = unable(); !why.empty()) return why;
   if (std::string why = without_data(); !why.empty()) return why;
-  if (std::string none = leaderless(); !none.empty()) {
-    const std::string missing = too_few();
-    return missing.empty() ? none : none + "; " + missing;
-  }
+  if (core.leader() == 0) return node_->status().not_ready;
   if (const std::string why = member_->trouble_with(core.leader()); !why.empty() && core.leader() != options_.id) {
     return fmt::format("node {} leads, and this node cannot reach it: {}", core.leader(), why);
   }
   return node_->status().not_ready;
+}
+
+// A client that has waited for a leader learns how long there has been none.
+std::string replica::why_unanswered() const {
+  const std::string none = leaderless();
+  if (none.empty() || !unable().empty() || !without_data().empty()) return not_ready();
+  const std::string missing = too_few();
+  return missing.empty() ? none : none + "; " + missing;
 }
 
 json replica::status() const {

@@ -4,6 +4,7 @@
 #include "kit/kv/kv.hpp"
 #include "sharded_kv/protocol.hpp"
 
+#include <lockstep/env/sleep.hpp>
 #include <lockstep/raft/host.hpp>
 
 #include <atomic>
@@ -21,7 +22,11 @@ struct store_options {
   raft::host_options host;  ///< every shard has a member on each of its machines
   std::uint32_t shards = 16;
   raft::operator_options operating;
-  duration request_limit = std::chrono::seconds(2);  ///< after this, a follower refers a read to its leader
+  duration request_limit = std::chrono::seconds(2);        ///< after this, a follower refers a read to its leader
+  std::function<void(const server_event&)> on_connection;  ///< see server_options::on_event
+  /// If set, the shards are opened only once it returns an empty text. Meanwhile the machine answers clients, and gives
+  /// that text as the reason why it is not ready. Its exception ends run().
+  std::function<awaitable<std::string>()> reason_to_wait;
 };
 
 template <environment Env>
@@ -41,12 +46,17 @@ class store {
   }
 
   /// Opens the shards, calls `on_ready`, and serves until close() or a failure. Closes everything before it returns.
+  /// A machine that has a reason to wait calls `on_ready` first.
   awaitable<void> run(const std::function<void()>& on_ready) {
     first_failure steps;
-    co_await steps.of(add_shards());
     task_group serving(env_.get_executor());
+    if (options_.reason_to_wait) {
+      serving.spawn(server_.run());  // the other machines may wait for this one's answer
+      co_await steps.of(wait_to_open(on_ready));
+    }
+    if (!steps.has_failed()) co_await steps.of(add_shards());
     if (!steps.has_failed()) {
-      serving.spawn(server_.run());
+      if (!options_.reason_to_wait) serving.spawn(server_.run());
       co_await steps.of(run_host(on_ready));
     }
     co_await steps.of(close());
@@ -58,12 +68,13 @@ class store {
 
   awaitable<raft::host_status> status() {
     raft::host_status seen = co_await host_->status();
-    if (seen.groups < options_.shards) seen.not_ready = "not all shards are open";
+    if (seen.groups < options_.shards) seen.not_ready = waits_for_.empty() ? "not all shards are open" : waits_for_;
     co_return seen;
   }
 
   awaitable<void> close() {
     first_failure steps;
+    is_closed_ = true;
     co_await steps.of(host_->close());
     co_await steps.of(server_.close());
     steps.rethrow();
@@ -91,11 +102,21 @@ class store {
   [[nodiscard]] server_options hello() const {
     server_options serving;
     serving.channel = host_->hello();
+    serving.on_event = options_.on_connection;
     return serving;
   }
 
+  awaitable<void> wait_to_open(const std::function<void()>& on_ready) {
+    while (!is_closed_) {
+      waits_for_ = co_await options_.reason_to_wait();
+      if (waits_for_.empty()) co_return;
+      if (!std::exchange(is_announced_, true)) on_ready();
+      co_await sleep_for(env_, std::chrono::milliseconds(100));
+    }
+  }
+
   awaitable<void> run_host(const std::function<void()>& on_ready) {
-    on_ready();
+    if (!is_announced_) on_ready();
     co_await host_->run();
   }
 
@@ -190,6 +211,9 @@ class store {
   const store_options options_;
   const std::unique_ptr<host_type> host_;
   std::atomic<std::size_t> copied_bytes_ = 0;  // of large values, on their way between the threads
+  std::string waits_for_;
+  bool is_announced_ = false;
+  bool is_closed_ = false;
   rpc_service service_;
   rpc_service operators_;
   basic_server<Env> server_;

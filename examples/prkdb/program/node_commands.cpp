@@ -1,5 +1,6 @@
 // prkdb leader, follower and member.
 
+#include "kit/readiness_log.hpp"
 #include "kit/ready.hpp"
 #include "kit/run_member.hpp"
 #include "kit/text_input.hpp"
@@ -52,6 +53,18 @@ void complete(node_flags& flags) {
   }
 }
 
+/// Leaders and followers log each failure when it happens.
+awaitable<void> log_readiness_of_member(env& in, const replication_manager& of) {
+  readiness_log readiness(spdlog::default_logger());
+  for (env::timer timer(in);;) {
+    timer.expires_after(readiness_log::period);
+    const std::error_code cancelled = co_await timer.wait();
+    if (cancelled) co_return;
+    const node_status now = of.get_status();
+    if (now.in_cluster != member_role::none) readiness.look(now.health.error.value_or(""), in.now());
+  }
+}
+
 awaitable<void> serve_node(env& in, stop_signal& signal, const node_flags& flags) {
   builder parts(in);
   for (const std::string& each : flags.collections) {
@@ -76,7 +89,11 @@ awaitable<void> serve_node(env& in, stop_signal& signal, const node_flags& flags
   print_ready(ports, data);
 
   first_failure failure;
+  task_group logging(in.get_executor());
+  logging.spawn(log_readiness_of_member(in, manager));
   co_await failure.of(signal.serve(manager));
+  logging.cancel();
+  co_await failure.of(logging.join());
   co_await failure.of(manager.close());
   if (http) co_await failure.of(http->close());
   if (metrics) co_await failure.of(metrics->close());

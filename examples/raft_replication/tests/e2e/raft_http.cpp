@@ -77,7 +77,7 @@ TEST(raft_http, reports_the_state_of_the_group) {
   (void)group.wait_until({1}, [](auto& told) { return told.at(1)["leader"].is_null(); });
   const http_answer not_ready = http_get(group.host(), port, "/readyz");
   EXPECT_EQ(not_ready.status, 503);
-  EXPECT_THAT(not_ready.body, StartsWith("no leader (term "));
+  EXPECT_THAT(not_ready.body, StartsWith("no leader: this node is connected to "));
   EXPECT_EQ(http_get(group.host(), port, "/healthz").status, 200);
   group.node(1).signal(SIGTERM);
   EXPECT_EQ(group.node(1).wait_exit(), 0) << group.node(1).describe();
