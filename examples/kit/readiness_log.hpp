@@ -2,18 +2,16 @@
 #pragma once
 
 #include <lockstep/env/env.hpp>
+#include <lockstep/state/detail/readiness_report.hpp>
 
 #include <spdlog/spdlog.h>
 
 #include <memory>
-#include <optional>
-#include <set>
 #include <string>
 
 namespace lockstep::examples {
 
-/// Warns when a node has not been ready for 3 s, which an ordinary election does not take. Until the node is ready
-/// again, it logs each further reason once, and at most one in 3 s. Thread safety: none.
+/// Thread safety: none.
 class readiness_log {
  public:
   /// How often to call look().
@@ -26,8 +24,7 @@ class readiness_log {
 
  private:
   std::shared_ptr<spdlog::logger> log_;
-  std::optional<time_point> due_;  // set while the node is not ready
-  std::set<std::string> logged_;
+  lockstep::detail::readiness_report report_;
 };
 
 }  // namespace lockstep::examples

@@ -21,7 +21,7 @@ using raft::refused_not_leader;
 using raft::refused_unknown;
 
 /// The words of a reply after which a read should be sent to another node.
-inline constexpr const char* node_is_stopping = "this node is stopping";
+inline constexpr const char* node_is_stopping = "this node is stopping";  // protocol: clients compare it
 
 enum method : std::uint32_t { ask_method = 1, watch_method = 2, list_method = 6 };
 

@@ -27,7 +27,7 @@ enum class verdict : std::uint8_t {
 };
 
 /// The text of not_done when the leader cannot finish a change in time. A retry would only add to its load.
-inline constexpr const char* overloaded_reason = "the shard is overloaded";
+inline constexpr const char* overloaded_reason = "the shard is overloaded";  // protocol: clients compare it
 
 inline std::uint32_t shard_of(std::string_view key, std::uint32_t shards) noexcept {
   return static_cast<std::uint32_t>(xxh3_64(as_bytes(key)) % shards);

@@ -68,7 +68,7 @@ void inject(fault what, sim::world& world, experiment& all) {
   if (what == fault::all_cut_off) world.net().isolate(*all.nodes[follower]);
   world.run_for(5s);
   if (what != fault::all_cut_off) all.promoted = follower;
-  world.run_for(5s);
+  world.run_for(7s);  // a promotion waits 5 s for a silent leader
   if (what == fault::leader_crashes) leader.start();
   world.net().rejoin(leader);
   world.net().rejoin(*all.nodes[follower]);

@@ -26,7 +26,8 @@ TEST(wire_texts, are_decoded_with_the_details_around_them) {
   EXPECT_EQ(cause_in("record exceeds the size limit: 9 bytes, of 8 allowed"), refusal_cause::record_too_large);
   EXPECT_EQ(cause_in(wire_text::not_caught_up), refusal_cause::not_caught_up);
   EXPECT_EQ(cause_in("node 12 gets no vote: it is of group 7"), refusal_cause::learner_refused);
-  EXPECT_EQ(cause_in("two histories have writes that the other lacks, one of them at 2"), refusal_cause::two_histories);
+  EXPECT_EQ(cause_in("not promoted: two histories have writes that the other lacks, one of them at 2"),
+            refusal_cause::two_histories);
 }
 
 TEST(wire_texts, other_texts_have_no_cause) {

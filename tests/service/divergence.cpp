@@ -104,9 +104,10 @@ INSTANTIATE_TEST_SUITE_P(under, raft_service_divergence, testing::Values("raft")
 TEST_P(service_divergence, the_odd_member_of_an_idle_group_stops_within_30_s_although_no_answer_differs) {
   start_with_odd_member_3();
   add_for(1ms, false);
-  EXPECT_EQ(stop_of(3, 30s), "divergence: the state " + after_first_command() +
-                                 " differs from that of nodes 1, 2; this node is in the minority, and "
-                                 "must be replaced");
+  EXPECT_THAT(
+      stop_of(3, 30s),
+      testing::StartsWith("divergence: the state " + after_first_command() +
+                          " differs from that of nodes 1, 2; this node is in the minority, and must be replaced"));
   add_for(1ms, false);
   EXPECT_EQ(stops.size(), 1U);
 }
@@ -118,12 +119,26 @@ TEST_P(service_divergence, the_odd_member_of_a_busy_group_stops_within_30_s) {
   EXPECT_EQ(stops.size(), 1U);
 }
 
-TEST_P(service_divergence, the_odd_member_stops_again_soon_after_its_restart) {
+TEST_P(service_divergence, the_odd_member_does_not_start_again_although_no_other_member_runs) {
   start_with_odd_member_3();
   add_for(1ms, false);
   (void)stop_of(3);
+  for (const node_id id : {1U, 2U}) group.member(id).crash();
+  group.member(3).lose_power(sim::power_cut::seeded(1));
   stops.clear();
-  EXPECT_THAT(stop_of(3, is_raft() ? 2s : 10s), HasSubstr("divergence"));
+  group.member(3).start();
+  EXPECT_THAT(stop_of(3, 2s), HasSubstr("has been in the minority, and must be replaced"));
+}
+
+TEST_P(service_divergence, an_idle_group_is_compared_at_once_on_request_whatever_its_size) {
+  group.options().checks.max_state_bytes = 1000;
+  start<counting<1>>();
+  auto client = client_of<counting<1>>();
+  get(client.apply(pad{std::string(200'000, 'x')}));
+  run.in().run_for(500ms);
+  const duration began = run.in().elapsed();
+  get(client.untyped().ask(check_state_method, {}, 30s)).throw_if_failed();
+  EXPECT_LT(run.in().elapsed() - began, 1s);
 }
 
 TEST_P(service_divergence, results_are_compared_also_if_the_state_is_too_large) {
@@ -133,7 +148,7 @@ TEST_P(service_divergence, results_are_compared_also_if_the_state_is_too_large) 
   EXPECT_THAT(stop_of(3, 0s), ContainsRegex("a result of the records [0-9]+ to [0-9]+ differs"));
 }
 
-TEST_P(raft_service_divergence, a_large_state_is_compared_on_request) {
+TEST_P(service_divergence, a_large_state_is_compared_on_request) {
   group.options().checks.max_state_bytes = 1000;
   start_with_odd_member_3();
   auto client = client_of<counting<1>>(at(1));

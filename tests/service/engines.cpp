@@ -90,6 +90,72 @@ TEST_P(service_engines, a_failover_that_loses_records_ends_sessions_and_gives_wa
   EXPECT_EQ(get(fresh.next()).change.value().chain, next.chain);
 }
 
+class sequencer_engine : public service_engines {
+ protected:
+  void expect_new_history_without(const tally::added& lost) {
+    run.in().run_for(10s);
+    const tally::added next = add();
+    EXPECT_EQ(next.total, lost.total);
+    EXPECT_GT(next.session, lost.session);
+    auto stale = client.watch("", lost.index);
+    EXPECT_FALSE(get(stale.next()).change);
+  }
+  /// Member 1 misses a write, and then the others lose their disks.
+  tally::added lose_majority() {
+    start<counting>();
+    (void)add();
+    run.in().run_for(1s);
+    group.member(1).crash();
+    const tally::added lost = add();
+    for (const node_id id : {2U, 3U}) {
+      group.member(id).crash();
+      group.member(id).storage = sim::disk();
+    }
+    return lost;
+  }
+};
+INSTANTIATE_TEST_SUITE_P(under, sequencer_engine, testing::Values("sequencer"), engine_name);
+
+TEST_P(sequencer_engine, a_history_begins_after_a_majority_has_lost_its_disks) {
+  const tally::added lost = lose_majority();
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).start();
+  expect_new_history_without(lost);
+}
+
+TEST_P(sequencer_engine, a_history_begins_although_the_leader_that_saw_the_loss_wrote_no_record) {
+  const tally::added lost = lose_majority();
+  bool has_accepted = false;
+  group.member(2).storage.on_operation([&, writes = 0](const sim::op& it) mutable {
+    const bool is_state = it.path.ends_with("order/hard_state") && it.kind == sim::op_kind::pwrite;
+    writes += is_state ? 1 : 0;
+    has_accepted = writes == 2;  // after the epoch itself
+  });
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).start();
+  wait_until([&] { return has_accepted; });
+  group.member(2).storage.on_operation({});
+  group.member(3).crash();
+  run.in().run_for(5s);
+  group.member(3).start();
+  expect_new_history_without(lost);
+}
+
+TEST_P(sequencer_engine, a_history_begins_when_quorum_acks_is_turned_on_and_the_late_leader_follows) {
+  sequencer_options().quorum_acks = false;
+  start<counting>();
+  (void)add();
+  run.in().run_for(1s);
+  sim::node& old = group.member(3);
+  for (const node_id id : {1U, 2U}) run.in().net().block(old, group.member(id));
+  const tally::added lost = add();
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).crash();
+  for (const node_id id : {1U, 2U}) run.in().net().unblock(old, group.member(id));
+  sequencer_options().quorum_acks = true;
+  for (const node_id id : {1U, 2U}) group.member(id).start();
+  expect_new_history_without(lost);
+  old.start();
+  expect_no_divergence();
+}
+
 TEST_P(service_engines, a_forced_transfer_after_a_restore_begins_a_history) {
   start<counting>();
   (void)add();

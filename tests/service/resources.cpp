@@ -263,6 +263,16 @@ TEST_P(service_resources, a_leader_with_room_refuses_what_no_quorum_can_store) {
   EXPECT_EQ(count_as_new_client(), keys);
 }
 
+TEST_P(service_resources, a_member_that_is_down_does_not_count_as_one_with_room) {
+  launch();
+  const node_id full = follower();
+  group.member(full % 3 + 1).crash();
+  limit_disks({full});
+  run.in().run_for(6s);
+  const int keys = fill(0, large);
+  EXPECT_EQ(count_as_new_client(), keys);
+}
+
 TEST_P(service_resources, a_leader_stays_when_other_programs_fill_all_disks) {
   launch();
   const term_t term = metric(leader(), "term");
@@ -293,11 +303,32 @@ TEST_P(service_resources, no_member_is_ready_while_it_replays_its_log) {
   for (const node_id id : {1U, 2U, 3U}) EXPECT_EQ(member(id).self.not_ready(), "");
 }
 
+TEST_P(service_resources, a_leader_whose_certificate_has_expired_hands_over_unless_it_must_be_promoted) {
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).certificate_has_expired = false;
+  launch();
+  const node_id first = leader();
+  group.member(first).certificate_has_expired = true;
+  run.in().run_for(8s);
+  EXPECT_THAT(member(first).self.not_ready(), HasSubstr("certificate"));
+  EXPECT_THAT(events, HasSubstr("this node is not ready: the certificate of this node has expired"));
+  EXPECT_EQ(metric(first, "is_leader"), GetParam() == "shipping" ? 1U : 0U);
+  write(0, 1);
+}
+
+TEST_P(service_resources, a_group_whose_certificates_have_all_expired_settles_on_a_leader) {
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).certificate_has_expired = false;
+  launch();
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).certificate_has_expired = true;
+  run.in().run_for(20s);
+  const term_t term = metric(leader(), "term");
+  run.in().run_for(60s);
+  EXPECT_EQ(metric(leader(), "term"), term);
+}
+
 // --- a state that takes long to read
 
 TEST_P(service_resources, a_slow_plain_map_causes_no_election_and_an_event_names_the_cure) {
   compact(64 << 20, 64 << 10);
-  if (!is_raft()) group.options().checks.max_state_bytes = 100 << 10;  // a comparison keeps the thread there
   launch();
   const term_t term = metric(leader(), "term");
   for (int key = 0; key < 140; ++key) write(key, large / 2, 0s, 20ms);
@@ -316,7 +347,7 @@ TEST_P(service_resources, a_slow_plain_map_causes_no_election_and_an_event_names
   group.member(restored).crash();
   group.member(restored).start();
   run.in().run_for(30s);
-  EXPECT_GE(metric(restored, is_raft() ? "equal_index" : "applied_index"), last);
+  EXPECT_GE(metric(restored, "equal_index"), last);
   EXPECT_EQ((show<storing>(restored, count())), 190);
 }
 

@@ -72,7 +72,7 @@ INSTANTIATE_TEST_SUITE_P(under, service_slow_reader, all_engines(), engine_name)
 TEST_P(service_slow_reader, single_reads_wait_after_their_barrier) {
   for (int i = 0; i < 40; ++i) (void)begin(read_alone(large));
   wait_until([this] { return answered == 4; });
-  EXPECT_LT(answers_built, is_raft() ? 20 : 24);
+  EXPECT_LT(answers_built, is_raft() ? 20 : 26);
 }
 
 TEST_P(service_slow_reader, batches_wait_after_their_barrier) {

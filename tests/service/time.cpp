@@ -77,6 +77,10 @@ class service_time : public engine_fixture {
     auto client = client_of<leasing>(std::move(options));
     get(client.apply(hold{key}));
   }
+  void take_and_vanish_with(const hold& lease) {
+    auto client = client_of<leasing>(expiring_after(1h));
+    get(client.apply(lease));
+  }
 };
 
 INSTANTIATE_TEST_SUITE_P(under, service_time, all_engines(), engine_name);
@@ -182,6 +186,47 @@ TEST_P(service_time, a_deadline_outlives_a_restart_of_the_whole_group) {
   run.in().run_for(15s);
   EXPECT_TRUE(holds("key"));
   run.in().run_for(6s);
+  EXPECT_FALSE(holds("key"));
+}
+
+TEST_P(service_time, a_restart_of_the_whole_group_keeps_the_idle_time) {
+  start<leasing>();
+  take_and_vanish_with({"key", 45s});
+  run.in().run_for(30s);
+  start<leasing>();
+  run.in().run_for(10s);
+  EXPECT_TRUE(holds("key"));
+  run.in().run_for(8s);
+  EXPECT_FALSE(holds("key"));
+}
+
+TEST_P(service_time, a_rolling_restart_delays_no_deadline_however_long_each_member_is_down) {
+  start<leasing>();
+  const duration began = run.in().elapsed();
+  take_and_vanish_with({"key", 90s});
+  run.in().run_for(20s);
+  for (const node_id id : {3U, 2U, 1U}) {
+    group.member(id).crash();
+    run.in().run_for(15s);
+    group.member(id).start();
+    run.in().run_for(3s);
+  }
+  run.in().run_for(began + 89s - run.in().elapsed());
+  EXPECT_TRUE(holds("key"));
+  run.in().run_for(2s);
+  EXPECT_FALSE(holds("key"));
+}
+
+TEST_P(service_time, log_time_may_follow_the_calendar_across_the_downtime_of_the_whole_group) {
+  group.options().log_time_follows_calendar = true;
+  sequencer_options().log_time_follows_calendar = shipping_options().log_time_follows_calendar = true;
+  start<leasing>();
+  take_and_vanish_with({"key", 10min});
+  run.in().run_for(1s);
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).crash();
+  run.in().run_for(11min);
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).start();
+  run.in().run_for(5s);
   EXPECT_FALSE(holds("key"));
 }
 

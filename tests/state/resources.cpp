@@ -87,11 +87,11 @@ TYPED_TEST(resources, room_is_made_for_a_long_command_although_the_disk_is_not_s
 }
 
 TYPED_TEST(resources, a_pause_names_its_cure_and_a_state_that_is_too_large_is_not_hashed_again) {
-  this->ballast = 2 << 20;
   this->options.checks.max_state_bytes = 1 << 20;
   this->options.checks.period = 1s;
   this->start_all();
   int pauses = 0;
+  this->at(1)->machine.ballast = 2 << 20;
   this->at(1)->machine.on_snapshot = [&pauses] {
     ++pauses;
     sim::compute(90ms);

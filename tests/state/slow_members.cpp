@@ -22,7 +22,10 @@ TYPED_TEST(cut_transfer, resumes_its_snapshot_although_the_source_takes_newer_on
   sim::network& net = this->world.net();
   for (int cuts = 0; cuts < 6; ++cuts) {
     this->world.run_for(3s);
-    for (const node_id source : {1U, 3U}) net.reset(this->machine(source), this->machine(2));
+    const bool has_caught_up = !this->at(2)->machine.all.empty();  // nothing is kept for it then
+    for (const node_id source : {1U, 3U}) {
+      if (!has_caught_up) net.reset(this->machine(source), this->machine(2));
+    }
     this->write_at(1, 40);
   }
   EXPECT_GT(this->at(2)->machine.all.size(), 300U);

@@ -1,5 +1,5 @@
 // A part of lockstep/compiled.hpp: the environment, frames, rpc, the log and catch-up. Also the configurations,
-// sessions and change feeds of Raft, which a program can use without a node.
+// sessions, change feeds and facts of a member, which a program can use without Raft.
 #pragma once
 
 #include "lockstep/catchup.hpp"
@@ -17,6 +17,7 @@
 #include "lockstep/service/detail/session_command_impl.hpp"
 #include "lockstep/service/detail/session_table_impl.hpp"
 #include "lockstep/state/detail/change_feed_impl.hpp"
+#include "lockstep/state/detail/peer_facts_impl.hpp"
 
 namespace lockstep {
 

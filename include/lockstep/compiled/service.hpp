@@ -6,7 +6,9 @@
 #include "lockstep/service/detail/rules_impl.hpp"
 #include "lockstep/service/detail/service_shape_impl.hpp"
 #include "lockstep/service/detail/shape_impl.hpp"
+#include "lockstep/state/detail/applied_state.hpp"
 #include "lockstep/state/detail/divergence_impl.hpp"
+#include "lockstep/state/detail/member_report_impl.hpp"
 
 namespace lockstep {
 

@@ -31,10 +31,11 @@ vitals vitals_of([[maybe_unused]] Env& env, [[maybe_unused]] const std::string& 
 /// Why a server in this environment gets no new connections. Empty: it can.
 template <environment Env>
 std::string certificate_trouble([[maybe_unused]] Env& env) {
-  if constexpr (requires { env.encrypted_by(); }) {
-    if (env.encrypted_by() && env.encrypted_by()->has_expired()) return "the certificate of this node has expired";
-  }
-  return {};
+  bool has_expired = false;
+  if constexpr (requires { env.encrypted_by(); }) has_expired = env.encrypted_by() && env.encrypted_by()->has_expired();
+  if constexpr (requires { env.certificate_has_expired(); })
+    has_expired = env.certificate_has_expired().value_or(false);
+  return has_expired ? "the certificate of this node has expired" : "";
 }
 
 /// Returns lockstep_disk_free_bytes and lockstep_certificate_expiry_seconds in Prometheus' text format.

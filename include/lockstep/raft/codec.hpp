@@ -34,7 +34,7 @@
 //
 //   code      0, or why the sender ends the connection, a lockstep::errc
 //   removed   0, or the index of a committed configuration that excludes the receiver
-//   report    a member_report (state/detail/divergence.hpp), or nothing. Releases up to 0.2.0 ignore it
+//   report    a member_report (state/detail/member_report.hpp), or nothing. Releases up to 0.2.0 ignore it
 //
 // The notice is sent only to nodes whose handshake indicates support for groups; see process_features().
 //

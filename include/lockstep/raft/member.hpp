@@ -71,7 +71,7 @@ class basic_member : detail::member_sessions<Machine>, public basic_member_base<
                                                        member_options serving = member_options()) {
     if (!options.on_damage && serving.on_event) options.on_damage = detail::damage_events(serving.on_event);
     std::unique_ptr<basic_member> made(new basic_member(env, std::move(options), machine, serving));
-    co_await detail::open_node(made->node_base());
+    co_await made->node_base().open_directory();
     co_return made;
   }
 
@@ -107,8 +107,8 @@ basic_member_base<Env>::basic_member_base(Env& env, const member_options& servin
                                           std::unique_ptr<basic_node_base<Env>> unopened,
                                           const detail::machine_access& machine)
     : basic_serving_member<Env>(
-          env, serving, std::make_unique<detail::member_engine<Env>>(std::move(unopened), machine, serving.on_event),
-          machine),
+          env, serving,
+          std::make_unique<detail::member_engine<Env>>(env, std::move(unopened), machine, serving.on_event), machine),
       node_(static_cast<detail::member_engine<Env>&>(this->engine()).node()) {
   rpc_service& calls = this->service();
   calls.on_arriving = [this](const peer_info& from) {

@@ -11,6 +11,7 @@
 #include "lockstep/raft/node_options.hpp"
 #include "lockstep/raft/node_status.hpp"
 #include "lockstep/rpc/server.hpp"
+#include "lockstep/state/log_role.hpp"
 #include "lockstep/state/state_machine.hpp"
 
 #include <functional>
@@ -25,17 +26,6 @@ class basic_node;
 
 template <environment Env>
 class basic_node_base;
-
-namespace detail {
-
-template <environment Env>
-class member_engine;
-template <environment Env>
-class host_thread;
-template <environment Env>
-awaitable<void> open_node(basic_node_base<Env>& unopened);
-
-}  // namespace detail
 
 /// All calls of basic_node except open(). They do not depend on the state machine's type, so they are compiled once.
 template <environment Env>
@@ -94,6 +84,23 @@ class basic_node_base : lockstep::detail::core_host<effects> {
                                       std::uint64_t client_id = 0) {
     return propose_many_for(detail::called_by::program, commands, results, limit, client_id);
   }
+
+  /// A write's pass (flow/admission_queue.hpp). Take one before append(), so that overload is refused before it enters
+  /// the log.
+  class pass : public lockstep::detail::leader_intake<Env>::pass {
+   public:
+    /// Prepares the admission of a write of this size, which must finish by `deadline`.
+    pass(basic_node_base& owner, work_load load, time_point deadline)
+        : lockstep::detail::leader_intake<Env>::pass(owner.intake(), load, deadline) {}
+  };
+  /// Whether this node may append(), and in which term.
+  [[nodiscard]] log_role role() const;
+  /// Appends the commands now, up to the first for which propose() would wait or give an error.
+  /// @param appended  gets their positions. @return how many it has taken.
+  std::size_t append(std::span<const bytes_view> commands, std::vector<position>& appended);
+  /// Waits until this node has applied the records up to `last`. Call it right after append(), without a suspension.
+  /// @return false: their outcome is unknown.
+  awaitable<bool> confirm(position last, time_point deadline);
 
   /// Waits until this node has applied every command that was committed, on any node, before the call. A read of the
   /// state machine is then linearizable. A follower asks its leader.
@@ -206,28 +213,43 @@ class basic_node_base : lockstep::detail::core_host<effects> {
     extension_ = std::move(extension);
   }
 
+  /// @cond
+  // Not part of the interface: for raft::basic_member and raft::basic_host.
+  awaitable<void> open_directory();
+  awaitable<outcome> propose_for(detail::called_by caller, bytes_view command, duration limit,
+                                 std::uint64_t client_id = 0);
+  awaitable<std::size_t> propose_many_for(detail::called_by caller, std::span<const bytes_view> commands,
+                                          byte_buffer& results, duration limit, std::uint64_t client_id = 0);
+  /// As append(), for a short record that may use the disk's reserve.
+  [[nodiscard]] bool append_upkeep(bytes_view record) { return !must_wait_to_append(record) && !step_proposal(record); }
+  awaitable<error_code> read_barrier_for(detail::called_by caller, duration limit);
+  void notify_changed() { node_.notify_changed(); }
+  void note_transfer(node_id from) { node_.core_for_step().note_transfer(from, node_.now()); }
+  void note_absence(duration length) { node_.core_for_step().note_absence(length); }
+  void share_thread(detail::shared_thread<Env>& with) noexcept { applier_.share_thread(with); }
+  void require_features(std::string_view literal) noexcept { node_.require_features(literal); }
+  void seal_upgrade(index_t upgrade, unsigned version) { snapshots_.seal_upgrade(upgrade, version); }
+  [[nodiscard]] bool has_stopped() const noexcept { return node_.stopped(); }
+  [[nodiscard]] const node_options& options() const noexcept { return node_.options(); }
+  // The parts that a member has under each engine.
+  [[nodiscard]] detail::applied_state<Env>& state() noexcept { return applier_.state(); }
+  [[nodiscard]] detail::peer_facts& facts() noexcept { return node_.facts(); }
+  [[nodiscard]] detail::log_clock<Env>& clock() noexcept { return node_.clock(); }
+  [[nodiscard]] lockstep::detail::leader_intake<Env>& intake() noexcept { return node_.intake(); }
+  /// @endcond
+
  protected:
   basic_node_base(Env& env, node_options options, std::unique_ptr<detail::any_machine> machine);
 
  private:
-  template <environment E>
-  friend awaitable<void> detail::open_node(basic_node_base<E>& unopened);
-  friend class detail::member_engine<Env>;
-  friend class detail::host_thread<Env>;
-
   using intake_pass = typename lockstep::detail::leader_intake<Env>::pass;
 
   // node/lifetime.hpp
-  awaitable<void> open_directory();
   awaitable<void> load();
   void on_stop() override;
   awaitable<void> release() override;
 
   // node/replication.hpp
-  awaitable<outcome> propose_for(detail::called_by caller, bytes_view command, duration limit,
-                                 std::uint64_t client_id = 0);
-  awaitable<std::size_t> propose_many_for(detail::called_by caller, std::span<const bytes_view> commands,
-                                          byte_buffer& results, duration limit, std::uint64_t client_id = 0);
   [[nodiscard]] bool must_wait_to_append(bytes_view command) const;
   awaitable<bool> wait_to_append(detail::called_by caller, bytes_view command, time_point until);
   [[nodiscard]] error_code check_room(bytes_view command) const;
@@ -235,7 +257,7 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   [[nodiscard]] error_code step_proposal(bytes_view command);
   [[nodiscard]] std::size_t step_proposals(std::span<const bytes_view> commands);
   void perform(const effects& decided) override;
-  void append(const effects& decided, detail::step_result& result);
+  void stage(const effects& decided, detail::step_result& result);
 
   // node/steps.hpp
   [[nodiscard]] instant deadline() const override;
@@ -250,7 +272,7 @@ class basic_node_base : lockstep::detail::core_host<effects> {
   void follow_time(const record_batch& records);
 
   // node/calls.hpp
-  awaitable<error_code> read_barrier_for(detail::called_by caller, duration limit);
+  awaitable<void> mind_certificate();
   [[nodiscard]] node_id successor(std::size_t attempt) const;
 
   // node/membership.hpp
@@ -279,14 +301,12 @@ class basic_node_base : lockstep::detail::core_host<effects> {
 
 namespace detail {
 
-// The two halves of basic_node::open(). Only the first depends on the state machine's type.
+/// Selects the constructor of a node on which open_directory() must still be called.
+struct unopened {};
+
 template <environment Env, state_machine Machine>
 std::unique_ptr<basic_node<Env, Machine>> unopened_node(Env& env, node_options options, Machine& machine) {
-  return std::unique_ptr<basic_node<Env, Machine>>(new basic_node<Env, Machine>(env, std::move(options), machine));
-}
-template <environment Env>
-awaitable<void> open_node(basic_node_base<Env>& unopened) {
-  return unopened.open_directory();
+  return std::make_unique<basic_node<Env, Machine>>(unopened(), env, std::move(options), machine);
 }
 
 template <environment Env>
@@ -333,15 +353,14 @@ class basic_node : public basic_node_base<Env> {
   /// Cancellation: closes what it has opened, and throws operation_aborted. Open again with a new state machine.
   static awaitable<std::unique_ptr<basic_node>> open(Env& env, node_options options, Machine& machine) {
     std::unique_ptr<basic_node> made = detail::unopened_node(env, std::move(options), machine);
-    co_await detail::open_node<Env>(*made);
+    co_await made->open_directory();
     co_return made;
   }
 
- private:
-  friend std::unique_ptr<basic_node> detail::unopened_node<Env, Machine>(Env&, node_options, Machine&);
-
-  basic_node(Env& env, node_options options, Machine& machine)
+  /// @cond
+  basic_node(detail::unopened /*tag*/, Env& env, node_options options, Machine& machine)
       : basic_node_base<Env>(env, std::move(options), std::make_unique<detail::machine_adaptor<Machine>>(machine)) {}
+  /// @endcond
 };
 
 template <state_machine Machine>

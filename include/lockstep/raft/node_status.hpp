@@ -57,8 +57,9 @@ struct member_status {
   std::string trouble;                 ///< why the last attempt to connect to it failed; empty: it succeeded
   progress::state_t state = progress::state_t::probe;  ///< only the leader knows this and the following fields
   index_t match = 0;
-  index_t lag = 0;                 ///< how many records are not known to be durable there
-  bool has_full_priority = false;  ///< it is connected, and has announced a core_options::priority of 100
+  index_t lag = 0;  ///< how many records are not known to be durable there
+  /// It is connected, and has announced a core_options::priority of 100 and no expired certificate.
+  bool has_full_priority = false;
   bool catches_up = false;  ///< it last reported that it is new, empty or damaged, and waits for a leader's records
 };
 

@@ -86,6 +86,8 @@ struct stored_state {
   std::optional<sender_table> senders;
   /// With quorum_acks: the records up to here were delivered before the restart, and are never truncated.
   index_t certain = 0;
+  /// The last epoch that this node has accepted had no quorum_acks, whatever the options say now.
+  bool was_acknowledged_alone = false;
 };
 
 /// The work that an input leaves to the driver, in order. References are valid until the next input.
@@ -228,6 +230,11 @@ class core {
   /// Needs pace_delivery().
   const effects& refuse_numbered();
 
+  /// For a program whose leaders each begin with a message that says whether may_lack_records(). A log that was lost or
+  /// empty is then complete only with such a message, so that the next takeover doubts whatever this one did.
+  /// Call it before the first input.
+  void await_first_records() noexcept { awaits_first_records_ = true; }
+
   // --- for a driver that delivers at its own pace
 
   /// From now on only confirm_delivery() delivers.
@@ -271,6 +278,11 @@ class core {
   [[nodiscard]] bool numbers_messages() const { return role() == role::leader && hears_quorum(); }
   /// Whether this node follows a leader that has not shown its order yet, and may still refuse all messages.
   [[nodiscard]] bool awaits_takeover() const { return role() == role::follower && leader() != 0 && !comparison_.start; }
+  /// Whether delivered messages never leave the order: quorum_acks holds, and held for the last accepted epoch.
+  [[nodiscard]] bool keeps_delivered() const noexcept { return options_.quorum_acks && !was_acknowledged_alone_; }
+  /// Whether this leader's order may lack messages that were acknowledged. Its takeover has then missed a complete log
+  /// of some majority, or their leader had no quorum_acks. It cannot know of a majority on older copies.
+  [[nodiscard]] bool may_lack_records() const noexcept { return may_lack_records_; }
   /// The members whose answers the takeover still lacks; none once it has chosen an order.
   [[nodiscard]] quorums::id_set awaited() const;
   /// The time of the next tick(), or instant::max() if no timer is running.
@@ -339,6 +351,7 @@ class core {
   void tick_takeover();
   void on_takeover(const message& in);
   void on_takeover_answer(const message& in);
+  [[nodiscard]] std::size_t count_complete_logs() const;
   [[nodiscard]] bool has_enough_answers() const;
   [[nodiscard]] bool awaits_reachable() const;
   [[nodiscard]] std::pair<epoch_t, index_t> rank_of(const typename taking_over::member& log) const;
@@ -390,6 +403,7 @@ class core {
   void on_reminder(const message& in);
   [[nodiscard]] bool is_unfilled() const noexcept;
   [[nodiscard]] bool has_refill_target() const noexcept;
+  [[nodiscard]] bool lacks_first_record() const noexcept;
   void end_refill();
 
   // --- detail/core_state.hpp
@@ -420,6 +434,9 @@ class core {
   detail::ring<numbered> undelivered_;  // the records in (delivered_, last_]
   std::uint64_t undelivered_bytes_ = 0;
   bool is_paced_ = false;
+  bool awaits_first_records_ = false;
+  bool was_acknowledged_alone_;  // see stored_state
+  bool may_lack_records_ = false;
   sender_table senders_;
   std::uint64_t wall_ns_ = 0;  // leader: the wall clock at wall_at_
   instant wall_at_{};

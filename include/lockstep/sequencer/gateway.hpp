@@ -28,8 +28,8 @@ class basic_gateway {
   /// The server's handshake options: the member's cluster and id. serve() calls it.
   [[nodiscard]] channel_options hello() const {
     channel_options made;
-    made.cluster = member_.options_.cluster;
-    made.node = member_.options_.id;
+    made.cluster = member_.options().cluster;
+    made.node = member_.options().id;
     return made;
   }
   /// Registers the clients' connections with a server. serve() calls it.
@@ -82,13 +82,13 @@ template <environment Env>
 awaitable<void> basic_gateway<Env>::watch_readiness() {
   for (;;) {
     require_ready();
-    co_await sleep_for(member_.env_, readiness_period);
+    co_await sleep_for(member_.env(), readiness_period);
   }
 }
 
 template <environment Env>
 awaitable<outcome> basic_gateway<Env>::submit(sent_message sent) {
-  const std::size_t most = member_.options_.ordering.log.max_payload_bytes - entry_head_bytes;
+  const std::size_t most = member_.options().ordering.log.max_payload_bytes - entry_head_bytes;
   if (sent.payload.size() > most) {
     throw rpc_error(detail::client_calls::too_large, "a message may have " + std::to_string(most) + " bytes");
   }
@@ -111,13 +111,13 @@ awaitable<void> basic_gateway<Env>::stream_after(position last, rpc_writer<batch
     }
     if (!can_read || ordering.delivered().index == last.index) {
       require_ready();
-      (void)co_await member_.wait_for_delivery(member_.env_.now() + readiness_period);
+      (void)co_await member_.wait_for_delivery(member_.env().now() + readiness_period);
       continue;
     }
     const batch messages = read_after(last.index, place);
     last = messages.back().at;
     co_await out.write(messages);
-    co_await sleep_for(member_.env_, duration(0));  // a fast reader of a long order must not hold the executor
+    co_await sleep_for(member_.env(), duration(0));  // a fast reader of a long order must not hold the executor
   }
 }
 

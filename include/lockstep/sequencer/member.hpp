@@ -77,11 +77,6 @@ struct member_options {
   std::function<void(const member_event&)> on_event;
 };
 
-template <environment Env>
-class basic_gateway;
-template <environment Env>
-class basic_state_member;
-
 /// A complete node of a group that delivers all senders' messages in one order. It assembles the connections, the
 /// election and the sequencer.
 ///
@@ -170,10 +165,19 @@ class basic_member : program, order_route {
   /// The members that it still waits for before the first election.
   [[nodiscard]] const std::vector<node_id>& waits_for() const noexcept { return missing_; }
 
- private:
-  friend basic_gateway<Env>;
-  friend basic_state_member<Env>;
+  /// @cond
+  // Not part of the interface: for basic_gateway, and for a replicated state.
+  [[nodiscard]] Env& env() const noexcept { return env_; }
+  [[nodiscard]] const member_options& options() const noexcept { return options_; }
+  [[nodiscard]] lockstep::detail::member_metrics metrics(const std::string& why_not_ready, bool is_full) const;
+  awaitable<error_code> wait_for_delivery(time_point deadline) {
+    is_delivery_awaited_ = true;
+    return deliveries_.wait(deadline);
+  }
+  void report_saved(index_t first, index_t last, const std::string& path) { saved_records(first, last, path); }
+  /// @endcond
 
+ private:
   // A say() that waits. Its frame may be destroyed after the member, with the executor.
   struct waiting_call {
     explicit waiting_call(Env& env) : done(env) {}
@@ -200,17 +204,15 @@ class basic_member : program, order_route {
     if (options_.ordering.on_damage) options_.ordering.on_damage(text);
     lockstep::detail::report_event(options_.on_event, member_event::about::own_trouble, true, text);
   }
-  [[nodiscard]] lockstep::detail::member_metrics metrics(const std::string& why_not_ready, bool is_full) const;
-  awaitable<error_code> wait_for_delivery(time_point deadline) {
-    is_delivery_awaited_ = true;
-    return deliveries_.wait(deadline);
-  }
 
   // detail/member_election.hpp
   awaitable<void> elect();
   awaitable<void> follow_election();
   awaitable<void> watch_leadership();
   awaitable<void> mind_full_disk();
+  awaitable<void> mind_certificate();
+  [[nodiscard]] bool has_successor() const;
+  awaitable<void> make_way();
   [[nodiscard]] bool disk_holds_up_group() const;
   [[nodiscard]] bool contradicts_election() const;
   awaitable<void> rest();
@@ -219,7 +221,7 @@ class basic_member : program, order_route {
   [[nodiscard]] duration find_patience() const;
 
   // detail/member_guarantees.hpp
-  void check_stored_guarantees();
+  std::optional<detail::guarantees> check_stored_guarantees();
   awaitable<void> store_guarantees();
   [[nodiscard]] std::optional<refusal> compare_guarantees(const peer_info& peer);
   void show_conflict();
@@ -296,9 +298,11 @@ class basic_member : program, order_route {
   timed_waits<Env> deliveries_{env_};
   bool is_delivery_awaited_ = false;
   bool is_disk_full_ = false;
-  bool has_made_way_ = false;  // it has stepped down once since its disk became full
-  bool hears_leader_ = false;  // a leader's message has arrived, perhaps before the elector runs
-  gate gate_;                  // held by run(), and by a say() that waits for its turn
+  bool has_made_way_ = false;      // it has stepped down once since its disk became full
+  time_point keeps_lead_until_{};  // with an expired certificate, if it is elected again before then
+  epoch_t kept_epoch_ = 0;         // the epoch that it has kept for that reason
+  bool hears_leader_ = false;      // a leader's message has arrived, perhaps before the elector runs
+  gate gate_;                      // held by run(), and by a say() that waits for its turn
   close_once closing_{env_.get_executor()};
 };
 
@@ -364,8 +368,9 @@ awaitable<void> basic_member<Env>::open_node(detail::kept_state<Env>* state) {
   const std::string parent = file_paths::parent(options_.directory);
   if (!ec) ec = co_await env_.sync_directory(parent, sync_on::disk_thread);  // D2
   if (ec) throw system_error(ec, "cannot make " + options_.directory);
-  check_stored_guarantees();
+  const std::optional<detail::guarantees> stored = check_stored_guarantees();
   node_options ordering = options_.ordering;
+  ordering.ran_without_quorum_acks = ordering.ran_without_quorum_acks || (stored && !stored->quorum_acks);
   ordering.channel.settings = guarantees_.text();
   ordering.on_damage = [this](const std::string& text) { warn(text); };
   ordering.core.id = options_.id;
@@ -400,7 +405,7 @@ awaitable<void> basic_member<Env>::open_elector() {
     if (also) also(of);
   };
   elector_ = co_await elector_type::open(env_, std::move(electing), nodes_);
-  ordering_->on_long_delivery_ = [this](duration took) { elector_->note_shared_work(took); };
+  ordering_->on_long_delivery([this](duration took) { elector_->note_shared_work(took); });
 }
 
 template <environment Env>
@@ -507,7 +512,8 @@ awaitable<outcome> basic_member<Env>::say(bytes_view payload, duration limit) {
   }
   const time_point now = env_.now();
   const time_point deadline = saturating_add(now, limit);
-  typename detail::intake<Env>::pass pass(ordering_->intake_, {1, payload.size()}, ordering_->intake_.plan(now, limit));
+  typename detail::intake<Env>::pass pass(ordering_->intake(), {1, payload.size()},
+                                          ordering_->intake().plan(now, limit));
   std::vector<std::byte> copy;
   if (!pass.try_enter(now)) {
     const gate::holder inside(gate_);
@@ -526,7 +532,7 @@ awaitable<outcome> basic_member<Env>::say(bytes_view payload, duration limit) {
   // Behind a full session a message waits once more. It must not be sent when it can no longer finish.
   time_point until = deadline;
   if (submitter_.pending() > window() && mine->epoch != 0 && deadline != time_point::max()) {
-    until -= std::min<duration>(2 * ordering_->intake_.window().time_alone(mine->admitted.own), limit / 2);
+    until -= std::min<duration>(2 * ordering_->intake().window().time_alone(mine->admitted.own), limit / 2);
   }
   while (!mine->is_done) {
     const error_code ended = co_await mine->done.wait(until);
@@ -545,11 +551,11 @@ void basic_member<Env>::conclude(waiting_call& call, const fate& of) {
   if (of.is != fate::what::unknown) call.result.status = submit_status::not_leader;
   if (of.is == fate::what::ordered) call.result = {submit_status::ordered, of.index};
   if (!call.result.ordered() || call.epoch != ordering_->core().epoch()) {
-    ordering_->intake_.leave(call.admitted);
+    ordering_->intake().leave(call.admitted);
   } else if (state_) {
-    ordering_->intake_.finish_at(of.index, call.admitted);
+    ordering_->intake().finish_at(of.index, call.admitted);
   } else {
-    ordering_->intake_.finish_as(of.index, call.admitted);
+    ordering_->intake().finish_as(of.index, call.admitted);
   }
   if (call.is_unchecked) --unchecked_;
   call.is_done = true;

@@ -54,9 +54,6 @@ struct lockstep::raft::stored_hard_state<lockstep::sequencer::hard_state>
 
 namespace lockstep::sequencer {
 
-template <environment Env>
-class basic_member;
-
 /// A node of a group that delivers all senders' messages in one order. It runs sequencer::core, which has the
 /// guarantees, on a log. Most programs use sequencer::basic_member, which assembles a node with its connections and its
 /// election. A program that has its own does this:
@@ -199,9 +196,23 @@ class basic_node : lockstep::detail::core_host<effects> {
   /// Whether the core's effects are all performed. Until then log() may differ from what core() assumes.
   [[nodiscard]] bool settled() const noexcept { return !driver_.busy(); }
 
- private:
-  friend basic_member<Env>;  // admits its own messages before it numbers them
+  /// @cond
+  // Not part of the interface: for basic_member, which admits its own messages, and minds the election.
   enum class admission : std::uint8_t { needed, granted };
+  awaitable<outcome> submit_as(admission is, submission of, duration limit);
+  [[nodiscard]] detail::intake<Env>& intake() noexcept { return intake_; }
+  // A follower's core keeps the leader of its epoch when the election has lost it.
+  [[nodiscard]] bool has_lost_leader() const {
+    return core_->role() == role::follower && leaders_.elected && leaders_.elected->leader == 0;
+  }
+  /// The epoch in which the last append has found no space, if it has not.
+  [[nodiscard]] std::optional<epoch_t> lacks_space_in() const {
+    return no_space_.empty() ? std::nullopt : std::optional(no_space_in_);
+  }
+  void on_long_delivery(std::function<void(duration took)> call) { on_long_delivery_ = std::move(call); }
+  /// @endcond
+
+ private:
   using state_file = node_storage::basic_state_file<Env, hard_state>;
   struct files {
     typename Env::file_lock lock;
@@ -220,11 +231,6 @@ class basic_node : lockstep::detail::core_host<effects> {
     std::optional<leader_epoch> pending;  // a later result that waits for the driver
     leader_epoch reported;                // to the program
   };
-
-  // A follower's core keeps the leader of its epoch when the election has lost it.
-  [[nodiscard]] bool has_lost_leader() const {
-    return core_->role() == role::follower && leaders_.elected && leaders_.elected->leader == 0;
-  }
 
   // Opening, running and closing: detail/node_lifetime.hpp.
   basic_node(Env& env, node_options options, program& around, files& opened);
@@ -246,7 +252,7 @@ class basic_node : lockstep::detail::core_host<effects> {
   awaitable<void> release() override;
 
   // The path of a message: detail/node_ordering.hpp.
-  awaitable<outcome> submit_as(admission is, submission of, duration limit);
+  [[nodiscard]] instant time_of_submission();
   [[nodiscard]] bool can_submit(const submission& of) const;
   bool submit_in_turn(const submission& of);
   void dispatch(const message& of);

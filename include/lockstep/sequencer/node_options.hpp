@@ -49,6 +49,9 @@ struct node_options {
   std::function<void(const std::string& text)> on_damage;
   /// The program's other files show that the node has run before. It has lost records if `directory` is new.
   bool has_run = false;
+  /// The log's last messages were ordered without core.quorum_acks. They may then still leave the order, until the
+  /// core's keeps_delivered() is true.
+  bool ran_without_quorum_acks = false;
 };
 
 /// A node's state, for monitoring. Plain data.

@@ -7,6 +7,7 @@
 #include "lockstep/service/group_calls.hpp"
 #include "lockstep/service/session_table.hpp"
 #include "lockstep/state/change_feed.hpp"
+#include "lockstep/state/detail/peer_facts.hpp"
 #include "lockstep/state/group_answer.hpp"
 #include "lockstep/state/group_id.hpp"
 
@@ -37,18 +38,6 @@ inline std::string announcement_of(const machine_access& machine) {
   return std::string(member_features) + "\n" + (machine.service ? machine.service->own().text() : "");
 }
 
-/// The announcement of another member that applies records.
-struct announcement {
-  node_id member = 0;
-  const std::string* text = nullptr;  ///< null: none has arrived on its present connection
-  bool is_connected = false;
-
-  [[nodiscard]] bool has(std::string_view feature) const {
-    return text &&
-           (" " + text->substr(0, text->find('\n')) + " ").find(" " + std::string(feature) + " ") != std::string::npos;
-  }
-};
-
 }  // namespace detail
 
 /// A member as its engine sees it. It is cheap enough for each request.
@@ -63,9 +52,12 @@ struct engine_status {
   bool followers_read = false;      ///< read_barrier() works on any member, not only on the leader
   index_t members_index = 0;        ///< changes with the members
   std::uint64_t announcements = 0;  ///< changes with their announcements
-  group_id history = 0;             ///< the service layer names it in a record; 0: that is up to the engine
-  index_t index_base = 0;           ///< `applied` and last_index() exceed the indexes that the machine sees by this
-  bool has_predecessor = false;     ///< the group was restored from another one, and uses its indexes again
+  group_id history = 0;             ///< the service layer names it in a record; 0: the service draws an id
+  /// This member leads and has applied its log, and its next record will establish it. The service layer writes that.
+  bool owes_first_record = false;
+  bool may_lack_records = false;  ///< with owes_first_record: a client may have seen records that the log lacks
+  index_t index_base = 0;         ///< `applied` and last_index() exceed the indexes that the machine sees by this
+  bool has_predecessor = false;   ///< the group was restored from another one, and uses its indexes again
 };
 
 /// What the service layer needs from a way of replication.
@@ -76,8 +68,10 @@ struct engine_status {
 /// - Two members may each believe that they lead, and a member may name a leader that is gone.
 /// - A proposal with an unknown outcome may be applied later. Sessions make its repetition harmless.
 /// - A snapshot may replace the state at any suspension.
-/// - A change of leader may lose applied records, in the cases that docs/engines.md names. The engine then begins a new
-///   history before its leader is established. The new history ends all sessions, and gives each watch a gap.
+/// - A change of leader may lose applied records, in the cases that docs/engines.md names. The engine then says so
+/// before
+///   its leader is established, and the service begins a new history. That ends all sessions, and gives each watch a
+///   gap.
 ///
 /// It must not confirm a record that it has not applied, or order a record in another term than that of its proposal.
 ///

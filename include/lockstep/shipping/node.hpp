@@ -11,16 +11,12 @@
 #include "lockstep/shipping/detail/peers.hpp"
 #include "lockstep/shipping/succession.hpp"
 #include "lockstep/state/detail/readiness.hpp"
+#include "lockstep/state/log_role.hpp"
 
 #include <set>
 #include <vector>
 
 namespace lockstep::shipping {
-
-namespace detail {
-template <environment Env>
-class service_engine;
-}  // namespace detail
 
 /// A leader that ships its log, or a follower that copies it, each with a state that results from that log.
 /// shipping::basic_member assembles one for a state machine. A program with formats or a protocol of its own implements
@@ -76,6 +72,15 @@ class basic_node : detail::source_checks {
   /// Commits a record for each payload with one wait, up to the first that commit() would refuse or wait for.
   /// @param appended  gets their positions, also if this throws. @throws error: outcome_unknown, for all of them.
   awaitable<void> commit_many(std::span<const bytes_view> payloads, std::vector<position>& appended);
+  /// Whether this node may append(), and in which epoch.
+  [[nodiscard]] log_role role();
+  /// Appends a record for each payload now, up to the first that commit() would refuse or wait for.
+  /// @param appended  gets their positions. @return how many it has taken.
+  std::size_t append(std::span<const bytes_view> payloads, std::vector<position>& appended);
+  /// The same for one record, whose payload is in pieces. @return false: it was not taken.
+  bool append(std::span<const bytes_view> pieces, record_kind kind);
+  /// Waits until the records up to `last` are acknowledged, and applied here. @return false: their outcome is unknown.
+  awaitable<bool> confirm(position last, time_point deadline);
   /// Waits while a leader asks the other members whether it still leads, as after its start.
   awaitable<void> comparison() { return comparison_within(duration::max()); }
   /// Decides whether a follower that has connected may get the log.
@@ -92,6 +97,10 @@ class basic_node : detail::source_checks {
   /// @return why writes may be missing; empty: none is. @throws error, which nests its cause. It may be repeated.
   /// Cancellation: ends the wait only; a promotion that has begun goes on.
   awaitable<std::string> promote(bool forces) { return promote_until(time_point::max(), forces); }
+  /// The same, but the wait ends at `deadline` with error: outcome_unknown.
+  awaitable<std::string> promote_until(time_point deadline, bool forces);
+  /// Whether this process has begun its latest epoch by a promotion that found all acknowledged writes.
+  [[nodiscard]] bool has_lost_nothing() const { return lossless_epoch_ == latest().epoch; }
   /// For start_as::member: begins a history, with this node as its leader.
   void found() {
     must_found_ = true;
@@ -173,7 +182,6 @@ class basic_node : detail::source_checks {
   [[nodiscard]] const detail::following<Env>& following() const noexcept { return *following_; }
 
  private:
-  friend class detail::service_engine<Env>;
   using about = replicated::member_event::about;
   using last_role = detail::last_role;
   using room_claim = typename detail::own_room<Env>::claim;
@@ -213,11 +221,12 @@ class basic_node : detail::source_checks {
   // detail/node_writes.hpp
   void require_writable() const;
   void update_intake();
+  [[nodiscard]] bool claim_room_now(std::size_t bytes);
+  [[nodiscard]] bool stage(std::span<const bytes_view> pieces, record_kind kind, std::size_t bytes);
   awaitable<void> acknowledged(position at, std::size_t bytes, time_point deadline);
   std::string note_write_failure(const system_error& why, std::size_t bytes);
 
   // detail/node_succession.hpp
-  awaitable<std::string> promote_until(time_point deadline, bool forces);
   awaitable<void> govern();
   awaitable<void> found_history();
   awaitable<detail::replies> survey(bool doubts_own_log);

@@ -181,7 +181,7 @@ template <environment Env>
 bool basic_store<Env>::apply_within(const time_slice<Env>& slice) {
   if (!can_apply() || is_held()) return false;
   has_used_slice_ = false;
-  while (!has_used_slice_ && can_apply()) apply_batch(slice);
+  while (!has_used_slice_ && can_apply() && !is_held()) apply_batch(slice);
   note_applied();
   return true;
 }
@@ -205,6 +205,7 @@ void basic_store<Env>::apply_batch(const time_slice<Env>& slice) {
   for (const record each : batch) {
     if (each.index > held_after_ || has_used_slice_) break;
     state_.apply(each);
+    if (is_held()) break;  // a member's state may hold itself for a comparison instead
     bytes += log_format::record_bytes(each.payload.size());
     has_used_slice_ = slice.is_over();
   }
@@ -219,8 +220,8 @@ awaitable<void> basic_store<Env>::catch_up() {
       co_await snapshots_.wait_while_held();
     } else if (!snapshots_.must_reload()) {
       time_slice<Env> slice(env_);
-      if (!apply_within(slice) || !has_used_slice_) co_return;
-      co_await slice.yield();
+      if (!apply_within(slice) || !(has_used_slice_ || is_held())) co_return;
+      if (has_used_slice_) co_await slice.yield();
     } else if (state_.at() == snapshots_.at() && state_.at().index > log_->last().index) {
       co_return;  // the log is about to be reset
     } else {

@@ -70,6 +70,9 @@ class env {
   /// The unused bytes of the node's disk; empty if its capacity is unlimited.
   [[nodiscard]] std::optional<std::uint64_t> free_space(const std::string& path) const;
 
+  /// See node::certificate_has_expired.
+  [[nodiscard]] std::optional<bool> certificate_has_expired() const;
+
   /// See node::descriptor_limit.
   [[nodiscard]] bool descriptors_left(std::size_t count) const;
   /// The value that node::descriptor_limit had when this incarnation started.

@@ -73,6 +73,9 @@ class node : public machine {
   clock_fault clock;
   /// The limit on open files plus connections. A change applies from the next start.
   std::size_t descriptor_limit = SIZE_MAX;
+  /// Empty: the machine has no certificate; set it before the program starts. An expired one makes a member unready,
+  /// but the simulator encrypts nothing, and so refuses no connection.
+  std::optional<bool> certificate_has_expired;
 
   /// The world that owns this node.
   [[nodiscard]] world& in() const noexcept { return in_; }

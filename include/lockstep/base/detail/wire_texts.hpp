@@ -46,7 +46,7 @@ inline refusal_cause cause_in(std::string_view text) {
   if (text.starts_with(wire_text::result_too_large)) return refusal_cause::result_too_large;
   if (text.starts_with(wire_text::record_too_large)) return refusal_cause::record_too_large;
   if (text.starts_with(wire_text::not_caught_up)) return refusal_cause::not_caught_up;
-  if (text.starts_with(wire_text::two_histories)) return refusal_cause::two_histories;
+  if (text.find(wire_text::two_histories) != std::string_view::npos) return refusal_cause::two_histories;
   std::uint64_t node = 0;  // the first number in the text
   for (std::size_t at = text.find_first_of("0123456789"); at < text.size() && text[at] >= '0' && text[at] <= '9';
        ++at) {

@@ -20,12 +20,13 @@
   how class basic_source<Env>;           \
   how awaitable<void> detail::serve_parts(Env&, std::vector<detail::served_part<Env>>, address, server_options)
 
-#define LOCKSTEP_DETAIL_SERVICE(how, Env)          \
-  how class replicated::basic_feed_watch<Env>;     \
-  how class replicated::basic_leader_route<Env>;   \
-  how class replicated::basic_watch<Env>;          \
-  how class replicated::basic_group_client<Env>;   \
-  how class replicated::basic_serving_member<Env>; \
+#define LOCKSTEP_DETAIL_SERVICE(how, Env)           \
+  how class replicated::basic_feed_watch<Env>;      \
+  how class replicated::basic_leader_route<Env>;    \
+  how class replicated::basic_watch<Env>;           \
+  how class replicated::basic_group_client<Env>;    \
+  how class replicated::basic_serving_member<Env>;  \
+  how class replicated::detail::applied_state<Env>; \
   how class replicated::detail::service_calls<Env>
 
 #define LOCKSTEP_DETAIL_RAFT(how, Env)                             \
@@ -40,7 +41,7 @@
 #define LOCKSTEP_DETAIL_SHIPPING(how, Env)         \
   how class basic_snapshots<Env>;                  \
   how class detail::room_keeper<Env>;              \
-  how class detail::checked_machine<Env>;          \
+  how class detail::member_parts<Env>;             \
   how class replicated::detail::fixed_engine<Env>; \
   how class shipping::basic_program<Env>;          \
   how class shipping::detail::following<Env>;      \
@@ -48,7 +49,7 @@
   how class shipping::basic_store<Env>;            \
   how class shipping::basic_node<Env>;             \
   how class shipping::basic_member<Env>;           \
-  how class shipping::detail::service_engine<Env>
+  how class shipping::detail::ordering<Env>
 
 #define LOCKSTEP_DETAIL_SEQUENCER(how, Env)     \
   how class election::basic_elector<Env>;       \
@@ -57,6 +58,6 @@
   how class sequencer::basic_node<Env>;         \
   how class sequencer::basic_submitter<Env>;    \
   how class sequencer::basic_state_member<Env>; \
-  how class sequencer::detail::service_engine<Env>
+  how class sequencer::detail::ordering<Env>
 
 // NOLINTEND(bugprone-macro-parentheses)

@@ -25,7 +25,7 @@ index_t core<Log>::append_limit() const noexcept {
 template <core_log Log>
 void core<Log>::restart_comparison() {
   held_.clear();
-  comparison_.restart(options_.quorum_acks ? delivered_ : 0);
+  comparison_.restart(keeps_delivered() ? delivered_ : 0);
 }
 
 // --- receiving records
@@ -63,7 +63,7 @@ void core<Log>::truncate_conflict() {
 
 template <core_log Log>
 bool core<Log>::must_keep(index_t index) const noexcept {
-  return options_.quorum_acks && index <= ever_delivered();
+  return keeps_delivered() && index <= ever_delivered();
 }
 
 template <core_log Log>

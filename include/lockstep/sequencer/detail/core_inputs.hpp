@@ -29,6 +29,7 @@ const effects& core<Log>::done() {
   } else {
     if (as_taking_over()) try_finish_takeover();
     if (as_leader()) update_bound();
+    if (hard_.lost || was_acknowledged_alone_) end_refill();
     if (!is_paced_) deliver(deliverable());
   }
   if (hard_ != stored_hard_) effects_.persist = stored_hard_ = hard_;

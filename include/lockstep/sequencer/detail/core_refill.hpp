@@ -33,10 +33,21 @@ bool core<Log>::has_refill_target() const noexcept {
   return refill_target_ && std::min(comparison_.matched, durable_) >= *refill_target_;
 }
 
+// The records after an epoch's initial order are its leader's own.
+template <core_log Log>
+bool core<Log>::lacks_first_record() const noexcept {
+  if (!awaits_first_records_) return false;
+  const leading* const lead = std::get_if<leading>(&state_);
+  const index_t start = lead ? lead->start.index : comparison_.start.value_or(last_).index;
+  return start != 0 && (lead ? durable_ : std::min(comparison_.matched, durable_)) <= start;
+}
+
 template <core_log Log>
 void core<Log>::end_refill() {
-  if (!refill_target_ || hard_.accepted != hard_.epoch) return;
-  if (has_refill_target()) hard_.lost = false;
+  const bool is_following = role() == role::follower && comparison_.start && !comparison_.differs_from;
+  if (!(is_following || as_leader()) || hard_.accepted != hard_.epoch || lacks_first_record()) return;
+  was_acknowledged_alone_ = false;
+  if (as_leader() || has_refill_target()) hard_.lost = false;
 }
 
 }  // namespace lockstep::sequencer

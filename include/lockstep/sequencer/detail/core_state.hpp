@@ -19,6 +19,7 @@ core<Log>::core(const core_options& options, Log& log, stored_state stored, inst
       certain_(stored.certain),
       bound_(stored.delivered),
       held_(options.holdback_bytes),
+      was_acknowledged_alone_(stored.was_acknowledged_alone),
       senders_(stored.senders ? std::move(*stored.senders) : sender_table(options.senders)),
       now_(now),
       random_state_(options.seed) {

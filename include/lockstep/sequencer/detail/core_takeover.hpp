@@ -71,11 +71,9 @@ void core<Log>::on_takeover_answer(const message& in) {
   if (has_all || (options_.quorum_acks && has_enough_answers())) choose_order();
 }
 
-// Only complete logs count. Once all members have answered, waiting cannot bring a better order.
 template <core_log Log>
-bool core<Log>::has_enough_answers() const {
+std::size_t core<Log>::count_complete_logs() const {
   const auto& answers = std::get<taking_over>(state_).answers;
-  if (answers.size() + 1 == options_.members.size()) return true;
   const typename taking_over::member own{options_.id, hard_.accepted, last_, hard_.lost};
   const auto shows_history = [](const auto& log) { return log.accepted != 0 || log.last.index != 0 || log.lost; };
   const bool has_history = shows_history(own) || std::any_of(answers.begin(), answers.end(), shows_history);
@@ -84,7 +82,14 @@ bool core<Log>::has_enough_answers() const {
   const auto is_complete = [&](const auto& log) { return !log.lost && (log.accepted != 0 || counts_empty); };
   std::size_t complete = is_complete(own) ? 1 : 0;
   for (const auto& each : answers) complete += is_complete(each) ? 1U : 0U;
-  return complete >= (options_.quorum_acks ? options_.members.quorum() : 1);
+  return complete;
+}
+
+// Only complete logs count. Once all members have answered, waiting cannot bring a better order.
+template <core_log Log>
+bool core<Log>::has_enough_answers() const {
+  if (std::get<taking_over>(state_).answers.size() + 1 == options_.members.size()) return true;
+  return count_complete_logs() >= (options_.quorum_acks ? options_.members.quorum() : 1);
 }
 
 // The wait is bounded, because a member with a stalled disk is reachable, and cannot store the epoch.
@@ -114,6 +119,8 @@ void core<Log>::choose_order() {
     const bool is_later = rank_of(each) > rank_of(best);
     if (is_later) best = each;
   }
+  const bool meets_each_majority = count_complete_logs() + options_.members.quorum() > options_.members.size();
+  may_lack_records_ = !meets_each_majority || !keeps_delivered();
   takeover.source = best.id;
   takeover.target = best.last;
   takeover.until = now_ + options_.takeover_limit;
@@ -134,8 +141,8 @@ void core<Log>::try_finish_takeover() {
 
 template <core_log Log>
 void core<Log>::become_leader() {
+  hard_.lost = may_lack_records_ && (hard_.lost || is_unfilled());  // until end_refill()
   hard_.accepted = hard_.epoch;
-  hard_.lost = false;
   leading& lead = state_.template emplace<leading>();
   lead.start = last_;
   for (const node_id id : options_.members) {
@@ -169,8 +176,9 @@ void core<Log>::accept_epoch() {
   const bool has_all = !comparison_.differs_from && comparison_.matched >= comparison_.start->index;
   if (!has_all) return;
   if (is_unfilled() && !has_refill_target()) return;
-  if (durable_ >= comparison_.start->index) hard_.accepted = hard_.epoch;
-  if (hard_.lost) end_refill();
+  if (durable_ < comparison_.start->index) return;
+  if (is_unfilled() && lacks_first_record()) hard_.lost = true;
+  hard_.accepted = hard_.epoch;
 }
 
 }  // namespace lockstep::sequencer

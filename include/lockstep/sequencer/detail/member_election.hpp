@@ -74,7 +74,8 @@ awaitable<void> basic_member<Env>::follow_election() {
 template <environment Env>
 awaitable<void> basic_member<Env>::watch_leadership() {
   for (time_point agreed_at = env_.now(); !gate_.is_closed();) {
-    if (is_disk_full_ || !ordering_->no_space_.empty()) co_await mind_full_disk();
+    if (is_disk_full_ || ordering_->lacks_space_in()) co_await mind_full_disk();
+    if (elector_->leads() && !certificate_trouble(env_).empty()) co_await mind_certificate();
     if (disk_holds_up_group()) {
       warn("the disk of this node does not finish a write, so it steps down as leader. Check the disk");
       elector_->suspend();
@@ -94,13 +95,36 @@ awaitable<void> basic_member<Env>::watch_leadership() {
 // But a takeover that has no space for the order would never end.
 template <environment Env>
 awaitable<void> basic_member<Env>::mind_full_disk() {
-  const bool was_full = std::exchange(is_disk_full_, !ordering_->no_space_.empty());
+  const bool was_full = std::exchange(is_disk_full_, ordering_->lacks_space_in().has_value());
   if (!was_full) warn("the disk of this node is full, so it stores no more messages. Free some space");
   has_made_way_ = has_made_way_ && was_full;
-  const bool has_successor = options_.members.size() >= (guarantees_.needs_majority() ? 3U : 2U);
-  if (!is_disk_full_ || !has_successor || !elector_->leads()) co_return;
-  const bool cannot_adopt = ordering_->core().role() != role::leader && ordering_->no_space_in_ == elector_->epoch();
+  if (!is_disk_full_ || !has_successor() || !elector_->leads()) co_return;
+  const bool cannot_adopt =
+      ordering_->core().role() != role::leader && ordering_->lacks_space_in() == elector_->epoch();
   if (std::exchange(has_made_way_, true) && !cannot_adopt) co_return;
+  co_await make_way();
+}
+
+// The members' open connections outlast the certificate, so they would keep a leader to which no client can connect.
+// If the lead comes back at once, the others are no better, and more elections would not help.
+template <environment Env>
+awaitable<void> basic_member<Env>::mind_certificate() {
+  if (env_.now() < keeps_lead_until_) kept_epoch_ = elector_->epoch();
+  const std::size_t needed = guarantees_.needs_majority() ? all_members().quorum() : 1;
+  if (elector_->epoch() == kept_epoch_ || options_.members.size() - 1 - find_missing().size() < needed) co_return;
+  warn(certificate_trouble(env_) + ", so it steps down as leader");
+  co_await make_way();
+  keeps_lead_until_ = env_.now() + 10 * options_.leader_timeout;
+}
+
+template <environment Env>
+bool basic_member<Env>::has_successor() const {
+  return options_.members.size() >= (guarantees_.needs_majority() ? 3U : 2U);
+}
+
+// Stays out of the election until another member leads, or none has for long.
+template <environment Env>
+awaitable<void> basic_member<Env>::make_way() {
   const epoch_t led = elector_->epoch();
   const time_point until = env_.now() + 5 * options_.leader_timeout;
   elector_->suspend();

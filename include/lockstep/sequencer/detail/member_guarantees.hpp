@@ -11,17 +11,18 @@ namespace lockstep::sequencer {
 // --- the directory
 
 template <environment Env>
-void basic_member<Env>::check_stored_guarantees() {
+std::optional<detail::guarantees> basic_member<Env>::check_stored_guarantees() {
   error_code ec;
   const auto file = env_.open(guarantees_path_, open_mode::read, ec);
-  if (ec == std::errc::no_such_file_or_directory) return;
+  if (ec == std::errc::no_such_file_or_directory) return std::nullopt;
   std::array<std::byte, 512> bytes{};
   const std::size_t size = ec ? 0 : file.pread(0, bytes, ec);
   if (ec && ec != std::errc::io_error) throw system_error(ec, "cannot read " + guarantees_path_);
   const std::string_view content = as_text(bytes_view(bytes).first(size));
   const std::optional<detail::guarantees> stored = detail::guarantees::parse(content);
   if (!stored || stored->file_content() != content) {
-    return warn(guarantees_path_ + " is damaged, and is rewritten when this node has a leader. Check the disk");
+    warn(guarantees_path_ + " is damaged, and is rewritten when this node has a leader. Check the disk");
+    return std::nullopt;
   }
   if (!guarantees_.keep(*stored)) {
     throw system_error(errc::wrong_cluster, options_.directory + " was written with [" + stored->text() +
@@ -30,14 +31,16 @@ void basic_member<Env>::check_stored_guarantees() {
                                                 guarantees_path_ + " on each");
   }
   has_stored_guarantees_ = *stored == guarantees_;
+  return stored;
 }
 
-// Waits for a leader, so that a start with wrong options leaves nothing behind.
+// Waits for a leader, so that a start with wrong options leaves nothing behind. The file says that quorum_acks was off
+// for as long as the log ends with records of that time.
 template <environment Env>
 awaitable<void> basic_member<Env>::store_guarantees() {
   const std::string content = guarantees_.file_content();
   while (!has_stored_guarantees_ && !gate_.is_closed()) {
-    if (elector_->leader() != 0) {
+    if (elector_->leader() != 0 && ordering_->core().keeps_delivered() == guarantees_.quorum_acks) {
       const error_code ec = co_await replace_file(env_, guarantees_path_, as_bytes(content));
       if (ec && !is_disk_full(ec)) throw system_error(ec, "cannot write " + guarantees_path_);
       has_stored_guarantees_ = !ec;

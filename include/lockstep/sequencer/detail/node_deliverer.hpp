@@ -3,6 +3,7 @@
 
 #include "lockstep/flow/time_slice.hpp"
 #include "lockstep/log/append_log.hpp"
+#include "lockstep/sequencer/detail/node_state.hpp"
 #include "lockstep/sequencer/detail/node_submissions.hpp"
 #include "lockstep/sequencer/program.hpp"
 
@@ -14,7 +15,8 @@ namespace lockstep::sequencer::detail {
 template <environment Env>
 class deliverer {
  public:
-  deliverer(basic_append_log<Env>& log, program& to) : log_(log), program_(to) {}
+  /// @param state  may be null.
+  deliverer(basic_append_log<Env>& log, program& to, kept_state<Env>* state) : log_(log), program_(to), state_(state) {}
 
   /// The last message that the program has. After a restart it may be ahead of the core.
   [[nodiscard]] const position& last() const noexcept { return last_; }
@@ -24,7 +26,8 @@ class deliverer {
   }
 
   /// Gives the program the messages up to `end`. It is in node_ordering.hpp.
-  /// @return true, perhaps before `end`, once the calls have together used up a time slice. The caller must yield.
+  /// @return true, perhaps before `end`, once the calls have together used up a time slice, or the state is held.
+  /// The caller must yield.
   [[nodiscard]] bool deliver_up_to(index_t end, const time_slice<Env>& slice, submissions<Env>& waiting);
   /// Notifies the program that the log is about to drop the messages after `keep`.
   void announce_truncation(index_t keep);
@@ -37,10 +40,12 @@ class deliverer {
     index_t last = 0;
   };
 
+  [[nodiscard]] bool deliver_batches(index_t end, const time_slice<Env>& slice, submissions<Env>& waiting);
   [[nodiscard]] bool was_held_back(index_t index);
 
   basic_append_log<Env>& log_;
   program& program_;
+  kept_state<Env>* const state_;
   position last_;
   duration worked_{};  // since the last yield
   typename basic_append_log<Env>::read_place place_;

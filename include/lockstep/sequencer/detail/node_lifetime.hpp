@@ -37,7 +37,7 @@ basic_node<Env>::basic_node(Env& env, node_options options, program& around, fil
       log_view_{log_.get()},
       scrubber_(env, *log_, detail::scrubbing_of(env, options_, opened.scrubbing)),
       outbox_(env, options_, *log_, around, scrubber_),
-      deliverer_(*log_, around),
+      deliverer_(*log_, around, state_),
       submissions_(
           env, [this] { driver_.post([this] { retry_submissions(); }); },
           [this](time_point then) { return traffic_since(then); }),
@@ -124,9 +124,10 @@ awaitable<void> basic_node<Env>::restore() {
   stored_state stored = checkpoint_.read();
   // In other modes a delivered message may be rolled back, or be lost with the power.
   const bool keeps_delivered = options_.core.quorum_acks && options_.log.sync == sync_policy::always;
-  if (keeps_delivered) mark_.open(options_.has);
+  if (keeps_delivered) mark_.open(options_.ran_without_quorum_acks ? position() : options_.has);
   const index_t had = std::max(std::max(checkpoint_.named(), mark_.named()), options_.has.index);
-  if (keeps_delivered && had > log_->last().index) co_await note_loss(options_, *hard_);
+  if (keeps_delivered && !options_.ran_without_quorum_acks && had > log_->last().index)
+    co_await note_loss(options_, *hard_);
   if (log_->position_at(options_.has.index) == options_.has) deliverer_.start_after(options_.has);
   if (state_) co_await reload_state(stored);
   co_await verify_old(stored.delivered);
@@ -178,11 +179,13 @@ template <environment Env>
 awaitable<void> basic_node<Env>::start_core(stored_state stored) {
   stored.hard = hard_->state();
   stored.certain = mark_.index();
+  stored.was_acknowledged_alone = core_ ? !core_->keeps_delivered() : options_.ran_without_quorum_acks;
   typename log_type::read_place place;
   place.next = stored.delivered + 1;
   core_.emplace(options_.core, log_view_, std::move(stored), driver_.now());
   core_->set_reachable(reachable_);
   core_->pace_delivery();
+  if (state_ && state_->has_first_records()) core_->await_first_records();
   while (place.next <= log_->last().index) {
     const record_batch batch = log_->read(place, std::size_t{1} << 20, visibility::staged);
     for (const record each : batch) {

@@ -73,8 +73,16 @@ bool basic_node<Env>::submit_in_turn(const submission& of) {
 template <environment Env>
 bool basic_node<Env>::try_submit(const submission& request) {
   if (!can_submit(request)) return false;
-  driver_.step([&]() -> const effects& { return core_->submit(request, driver_.now()); });
+  driver_.step([&]() -> const effects& { return core_->submit(request, time_of_submission()); });
   return true;
+}
+
+// A state's clock may have taken the reading of another member since the takeover.
+template <environment Env>
+instant basic_node<Env>::time_of_submission() {
+  const instant now = driver_.now();
+  if (state_ && core_->role() == role::leader) core_->set_log_time(state_->log_time_ns(time_point(now)), now);
+  return now;
 }
 
 // --- the leader receives it, the followers its record, and the leader their acknowledgements
@@ -170,8 +178,9 @@ void basic_node<Env>::step_message(const message& of) {
   const std::uint64_t held = core_->held_bytes();
   if (!log_->has_room_for(of.records.bytes().size() + held + log_format::record_bytes(own))) return;  // a slow disk
   driver_.step([&]() -> const effects& {
-    if (of.from == options_.core.id) return core_->submit({of.sender, of.n, of.since_ns, of.payload}, driver_.now());
-    const effects& decided = core_->receive(of, driver_.now());
+    const instant now = own == 0 ? driver_.now() : time_of_submission();
+    if (of.from == options_.core.id) return core_->submit({of.sender, of.n, of.since_ns, of.payload}, now);
+    const effects& decided = core_->receive(of, now);
     if (core_->held_bytes() > held) deliverer_.note_held_back(of.records);
     return decided;
   });
@@ -221,10 +230,17 @@ void basic_node<Env>::stage(const effects& decided, const std::vector<record_bat
       return;
     }
   }
+  if (state_ && !records.empty()) {
+    for (const record each : records.back()) {
+      if (each.index == records.back().last()) state_->on_received(each);
+    }
+  }
   if (!decided.append_own) return;
   const auto head = encode_head(*decided.append_own);
   const std::array<bytes_view, 2> payload{bytes_view(head), decided.append_own->payload};
-  (void)log_->append(core_->epoch(), payload, state_ ? state_->choose_kind() : data_record);
+  const index_t index = log_->last().index + 1;
+  (void)log_->append(core_->epoch(), payload,
+                     state_ ? state_->on_numbered(index, decided.append_own->time_ns) : data_record);
 }
 
 // --- the outbox sends
@@ -457,6 +473,13 @@ void basic_node<Env>::pass_answers(const effects& decided) {
 
 template <environment Env>
 bool detail::deliverer<Env>::deliver_up_to(index_t end, const time_slice<Env>& slice, submissions<Env>& waiting) {
+  const bool must_yield = deliver_batches(end, slice, waiting);
+  if (state_) state_->end_deliveries();
+  return must_yield;
+}
+
+template <environment Env>
+bool detail::deliverer<Env>::deliver_batches(index_t end, const time_slice<Env>& slice, submissions<Env>& waiting) {
   const duration before = std::exchange(worked_, {});
   while (last_.index < end) {
     if (place_.next != last_.index + 1) {
@@ -472,6 +495,7 @@ bool detail::deliverer<Env>::deliver_up_to(index_t end, const time_slice<Env>& s
       next.message = *decode_entry(each.payload);
       next.held_back = was_held_back(each.index);
       next.kind = each.kind;
+      if (state_ && !state_->may_deliver(next.message.time_ns)) return true;
       last_ = next.at;
       program_.deliver(next);
       waiting.on_delivered(next.message, each.index);

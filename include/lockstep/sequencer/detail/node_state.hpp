@@ -1,5 +1,5 @@
-// kept_state: a state whose snapshots stand in for the beginning of a sequencer node's log. sequencer/state_member.hpp
-// implements it; a node without one keeps every message.
+// kept_state: a state whose snapshots stand in for the beginning of a sequencer node's log.
+// sequencer/detail/ordering.hpp implements it; a node without one keeps every message.
 #pragma once
 
 #include "lockstep/async/gate.hpp"
@@ -27,6 +27,12 @@ class kept_state {
   virtual awaitable<std::optional<stored_state>> reload() = 0;
   virtual snapshot_provider& snapshots() = 0;
 
+  /// See core::await_first_records().
+  [[nodiscard]] virtual bool has_first_records() const = 0;
+  /// Called before each delivery. @return false: the state is held first.
+  [[nodiscard]] virtual bool may_deliver(std::uint64_t time_ns) = 0;
+  /// Called after each batch of deliveries.
+  virtual void end_deliveries() = 0;
   /// See basic_snapshots::holds().
   [[nodiscard]] virtual bool is_held() = 0;
   virtual awaitable<void> wait_while_held() = 0;
@@ -39,12 +45,16 @@ class kept_state {
   /// @return false if this log must be emptied first, because the two share no record. @throws lost_delivery.
   virtual awaitable<bool> copy(basic_channel<Env>& from) = 0;
 
+  /// The log has taken another member's messages, up to this one.
+  virtual void on_received(const record& last) = 0;
   /// The member was elected, and begins its takeover when this completes.
   virtual awaitable<void> prepare_to_lead() = 0;
-  /// The takeover has ended. @return the log time to continue from.
-  virtual std::uint64_t begin_leading() = 0;
-  /// The kind of the record that this leader appends now.
-  virtual record_kind choose_kind() = 0;
+  /// The takeover has ended.
+  virtual void begin_leading() = 0;
+  /// The log time that this leader would give a message.
+  virtual std::uint64_t log_time_ns(time_point now) = 0;
+  /// This leader appends a message now. @return the kind of its record.
+  virtual record_kind on_numbered(index_t index, std::uint64_t time_ns) = 0;
 
  protected:
   ~kept_state() = default;

@@ -66,10 +66,7 @@ void basic_node<Env>::report_leader() {
   turns_.on_leader_change(now.leader == options_.core.id);
   lag_ = lockstep::detail::lag_watch();  // the new leader may have another order
   lag_.on_commit(0, env_.now());
-  if (state_ && now.leader == options_.core.id) {
-    const std::uint64_t time_ns = state_->begin_leading();
-    core_->set_log_time(time_ns, driver_.now());
-  }
+  if (state_ && now.leader == options_.core.id) state_->begin_leading();
   program_.led_by(now.leader, now.epoch);
   // The old leader will not answer. The new leader recognizes the messages that are ordered already.
   if (now.leader != 0) submissions_.resubmit();

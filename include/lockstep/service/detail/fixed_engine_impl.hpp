@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/service/detail/fixed_engine.hpp"
+#include "lockstep/service/detail/history_record.hpp"
 
 namespace lockstep::replicated::detail {
 
@@ -13,7 +14,8 @@ fixed_engine<Env>::fixed_engine(Env& env, Options& options, const member_options
       cluster_(options.cluster),
       client_purpose_(with.client_purpose),
       machine_(machine),
-      rejected_records_(with.rejected_records) {
+      rejected_records_(with.rejected_records),
+      on_event_(with.on_event) {
   for (const auto& [member, where] : options.members) {
     addresses_[member] = where.to_string();
     if (member != id_) peers_.add(member, where, cluster_, id_);
@@ -26,7 +28,7 @@ fixed_engine<Env>::fixed_engine(Env& env, Options& options, const member_options
   peer_calls_.on(transfer_method, [this](const rpc_request& in, rpc_reply& out) { return answer_transfer(in, out); });
   peer_calls_.on(ask_peer, [this](bool wants_announcement) -> awaitable<peer_report> {
     peer_report own;
-    own.promised = current_role().promised;
+    own.promised = ordering_->role().promised;
     if (wants_announcement) own.announcement = announcement_of(machine_);
     co_return own;
   });
@@ -38,6 +40,15 @@ std::unique_ptr<any_machine> fixed_engine<Env>::with_history(std::unique_ptr<any
     intake_.on_applied(applied);
     notify_changed();
   });
+}
+
+template <environment Env>
+void fixed_engine<Env>::stand_on(std::unique_ptr<lockstep::detail::fixed_ordering<Env>> opened) {
+  ordering_ = std::move(opened);
+  parts_ = &ordering_->parts();
+  ordering_->on_change = parts_->on_facts = [this] { notify_changed(); };
+  parts_->announce(announcement_of(machine_));
+  parts_->older().ask_service = [this](node_id other) { return peers_.ask_for_announcement(other); };
 }
 
 // --- running
@@ -56,7 +67,7 @@ awaitable<void> fixed_engine<Env>::run() {
 template <environment Env>
 awaitable<void> fixed_engine<Env>::run_until_stopped() {
   first_failure failure;
-  co_await failure.of(run_member());
+  co_await failure.of(ordering_->run());
   stop();
   failure.rethrow();
 }
@@ -74,7 +85,7 @@ awaitable<void> fixed_engine<Env>::close() {
   stop();
   first_failure failure, reported_by_run;
   co_await reported_by_run.of(tasks_.join());
-  co_await failure.of(close_member());
+  co_await failure.of(ordering_->close());
   co_await peers_.close();
   co_await callers_.join();
   failure.rethrow();
@@ -82,17 +93,20 @@ awaitable<void> fixed_engine<Env>::close() {
 
 template <environment Env>
 engine_status fixed_engine<Env>::status() const {
-  const member_role now = current_role();
+  const log_role now = ordering_->role();
   engine_status made;
   made.id = id_;
-  made.leader = has_stopped_ ? 0 : now.leader;
+  made.leader = has_stopped_ ? 0 : now.appends ? id_ : ordering_->leader();
   made.term = now.term;
-  made.applied = shifted(checked().at());
+  made.applied = shifted(parts_->at());
   made.index_base = machine_.table->id_base();
   made.has_state = now.has_state && !has_stopped_;
-  made.is_established = now.leader == id_ && now.tenure == established_in_ && made.has_state;
+  made.is_established = now.appends && now.tenure == established_in_ && made.has_state;
+  made.owes_first_record = !has_stopped_ && owes_first_record(now);
+  made.may_lack_records =
+      made.owes_first_record && (was_restored_ || (!ordering_->has_written() && ordering_->may_lack_records()));
   made.has_stopped = has_stopped_;
-  made.announcements = peers_.changes();
+  made.announcements = parts_->facts().announcements();
   return made;
 }
 
@@ -109,36 +123,30 @@ template <environment Env>
 awaitable<void> fixed_engine<Env>::follow_role() {
   std::pair<index_t, index_t> seen;
   for (node_id leader = 0; !has_stopped_;) {
-    const member_role now = current_role();
-    if (std::exchange(leader, now.leader) != now.leader) notify_changed();
-    const auto progress = std::pair(log().acked().index, acknowledged());
-    if (std::exchange(seen, progress) != progress && checked().at() != log().last()) notify_changed();
-    peers_.set_leading(now.tenure != 0);
-    intake_.set_leading(now.leader == id_);
-    const bool has_applied_all = now.has_state && checked().at() == log().last();
-    const bool knows_founders = machine_.table->time_ns() != 0 || peers_.has_asked_all();
-    if (now.leader == id_ && now.tenure != established_in_ && has_applied_all && knows_founders &&
-        !std::exchange(is_establishing_, true)) {
-      tasks_.spawn(establish(now.tenure));
-    }
+    const log_role now = ordering_->role();
+    if (const node_id next = ordering_->leader(); std::exchange(leader, next) != next) notify_changed();
+    const auto progress = std::pair(log().acked().index, ordering_->acknowledged());
+    if (std::exchange(seen, progress) != progress && !has_applied_log()) notify_changed();
+    intake_.set_leading(now.appends);
+    const bool is_unprepared = now.appends && now.tenure != prepared_in_ && now.has_state && has_applied_log();
+    if (is_unprepared && !std::exchange(is_preparing_, true)) tasks_.spawn(prepare(now.tenure));
     if (must_seal() && now.has_state && !std::exchange(is_sealing_, true)) tasks_.spawn(seal_upgrade());
     (void)co_await changed(env_.now() + 5 * poll_period);
   }
 }
 
 template <environment Env>
-awaitable<void> fixed_engine<Env>::establish(std::uint64_t tenure) {
-  history_at_ = 0;
-  if (leads_in(tenure) && has_written() && checked().room().copies() == 1) {
-    established_in_ = tenure;  // on an older disk, a needless record would conflict with the followers' logs
-  } else if (leads_in(tenure)) {
-    const bool begins_history = machine_.table->group() == 0 || (!has_written() && may_lack_records());
-    const std::string record = begins_history ? next_history(*machine_.table, env_.random()) : std::string();
-    const group_answer done = co_await propose(as_bytes(record), duration::max());
-    if (done.ok()) established_in_ = tenure;
-    if (!done.ok()) co_await sleep_for(env_, poll_period);
+awaitable<void> fixed_engine<Env>::prepare(std::uint64_t tenure) {
+  const bool is_new = machine_.table->time_ns() == 0;  // its first record fixes the types, so it asks each founder
+  if (is_new) co_await parts_->ask_all();
+  if (!is_new) co_await parts_->ask_others(time_point::max());
+  if (leads_in(tenure)) {
+    prepared_in_ = tenure;
+    was_restored_ = false;
+    // On an older disk, a needless record would conflict with the followers' logs.
+    if (ordering_->has_written() && parts_->room().copies() == 1) established_in_ = tenure;
   }
-  is_establishing_ = false;
+  is_preparing_ = false;
   notify_changed();
 }
 
@@ -153,7 +161,7 @@ bool fixed_engine<Env>::must_seal() const {
 template <environment Env>
 awaitable<void> fixed_engine<Env>::seal_upgrade() {
   const index_t upgrade = machine_.service->unsaved_upgrade;
-  const index_t applied = checked().at().index;
+  const index_t applied = parts_->at().index;
   const std::uint64_t rewinds = log().rewinds();
   index_t sealed = 0;
   try {
@@ -179,30 +187,34 @@ awaitable<group_answer> fixed_engine<Env>::propose(bytes_view record, duration l
   if (record.size() > this->max_record_bytes()) co_return answer_of_node(errc::record_too_large);
   const time_point deadline = saturating_add(env_.now(), limit);
   const gate::holder inside(callers_);
-  if (!command_in(record) && is_settled() && keepalives_.take(record)) co_return co_await keepalives_.confirm(limit);
-  const std::uint64_t tenure = current_role().tenure;
-  room_claim room(checked().room(), record.size());
-  if (!is_establishing_ && !room.try_enter(env_.now())) {  // the reserve has room for a leader's first record
+  if (!command_in(record) && status().is_established && keepalives_.take(record))
+    co_return co_await keepalives_.confirm(limit);
+  const log_role began = ordering_->role();
+  const std::uint64_t tenure = began.tenure;
+  const bool is_first =
+      owes_first_record(began) && (!status().may_lack_records || as_text(record).starts_with(history_request));
+  room_claim room(parts_->room(), record.size());
+  if (!is_first && !room.try_enter(env_.now())) {  // the reserve has room for a leader's first record
     const std::function<bool()> is_deposed = [this, tenure] { return !leads_in(tenure); };
     group_answer granted = co_await room.wait(deadline, &is_deposed);
     if (!granted.ok() && !is_deposed()) co_return granted;
   }
-  if (record.size() >= long_record_bytes && is_settled()) keepalives_.guard_sessions_from(record);
+  if (record.size() >= long_record_bytes && status().is_established) keepalives_.guard_sessions_from(record);
   while (leads_in(tenure) && !log().has_room_for(record.size() + head_bytes) && env_.now() < deadline) {
     (void)co_await changed(std::min(deadline, env_.now() + poll_period));
   }
-  const auto results = checked().claim_results();
+  const auto results = parts_->results().claim_after(parts_->at().index);
   if (!leads_in(tenure) || !append(record)) {
     group_answer refused = answer_of_node(errc::not_leader);
-    if (!has_stopped_) refused.text = not_ready();
+    if (!has_stopped_) refused.text = ordering_->not_ready();
     co_return refused;
   }
   const position at = log().last();
-  if (as_text(record).starts_with(history_request)) history_at_ = at.index;
   intake_.on_appended(at.index);
-  const bool is_confirmed = co_await confirm(at, deadline);
-  group_answer answer = checked().take_result(results, at.index);
+  const bool is_confirmed = co_await ordering_->confirm(at, deadline);
+  group_answer answer = parts_->results().take(results, at.index);
   if (!is_confirmed || answer.at != at) co_return lockstep::detail::timed_out_answer();
+  if (is_first) established_in_ = tenure;
   answer.at = shifted(at);
   co_return answer;
 }
@@ -210,18 +222,18 @@ awaitable<group_answer> fixed_engine<Env>::propose(bytes_view record, duration l
 template <environment Env>
 awaitable<std::size_t> fixed_engine<Env>::propose_many(std::span<const bytes_view> records, byte_buffer& results,
                                                        duration limit) {
-  room_claim room(checked().room(), load_of(records).bytes + records.size() * head_bytes);
+  room_claim room(parts_->room(), load_of(records).bytes + records.size() * head_bytes);
   if (records.empty() || !room.try_enter(env_.now())) co_return 0;
   const gate::holder inside(callers_);
-  const auto claim = checked().claim_results();
+  const auto claim = parts_->results().claim_after(parts_->at().index);
   std::size_t taken = 0;
   while (taken < records.size() && records[taken].size() <= this->max_record_bytes() && append(records[taken])) ++taken;
   if (taken == 0) co_return 0;
   const position last = log().last();
   intake_.on_appended(last.index);
-  const bool is_confirmed = co_await confirm(last, saturating_add(env_.now(), limit));
+  const bool is_confirmed = co_await ordering_->confirm(last, saturating_add(env_.now(), limit));
   for (index_t index = last.index + 1 - taken; is_confirmed && index <= last.index; ++index) {
-    const group_answer each = checked().take_result(claim, index);
+    const group_answer each = parts_->results().take(claim, index);
     if (!each.ok()) break;
     field_writer(results).at(shifted(each.at)).text(as_text(each.result.view()));
   }
@@ -231,11 +243,12 @@ awaitable<std::size_t> fixed_engine<Env>::propose_many(std::span<const bytes_vie
 template <environment Env>
 awaitable<error_code> fixed_engine<Env>::read_barrier(duration limit, bool /*may_refer*/) {
   const time_point deadline = saturating_add(env_.now(), limit);
-  const member_role began = current_role();
-  const std::size_t needed = checked().room().copies() - 1;
-  const std::uint64_t round = needed == 0 ? 0 : peers_.begin_round();
+  const log_role began = ordering_->role();
+  const std::size_t needed = parts_->room().copies() - 1;
+  std::optional<typename fixed_rounds<Env>::round> asked;
+  if (needed != 0 && began.appends) asked.emplace(peers_, began.term);
   while (leads_in(began.tenure)) {
-    const bool is_confirmed = peers_.count_loyal(round, began.term) >= needed && current_role().promised == began.term;
+    const bool is_confirmed = (!asked || asked->count_loyal() >= needed) && ordering_->role().promised == began.term;
     if (is_confirmed && status().is_established) co_return error_code();
     if (env_.now() >= deadline) co_return errc::timed_out;
     (void)co_await changed(deadline);
@@ -269,7 +282,7 @@ awaitable<group_answer> fixed_engine<Env>::operate(std::uint32_t method, bytes_v
   if (method == snapshot_method) co_return co_await snapshot(limit);
   const time_point deadline = saturating_add(env_.now(), limit);
   const gate::holder inside(callers_);
-  const node_id leader = current_role().leader;
+  const node_id leader = ordering_->leader();
   if (machine_.table->promises_grace() && leader != 0 && leader != id_) {  // it is sending a long record
     group_answer done = co_await forward_transfer(leader, arguments, deadline);
     const bool has_answered = done.error != errc::not_leader && done.error != errc::timed_out;
@@ -288,8 +301,9 @@ awaitable<group_answer> fixed_engine<Env>::transfer(bytes_view arguments, time_p
   const bool forces = from.left() != 0 && from.number<std::uint8_t>() != 0;
   if (!from.complete()) co_return answer_of_node(errc::malformed);
   if (!addresses_.contains(to)) co_return refused_answer("node " + std::to_string(to) + " is not a member");
-  if (to == id_) co_return co_await take_lead(forces, deadline - env_.now());
-  if (forces || !is_receiving(to, log().last().index)) co_return co_await forward_transfer(to, arguments, deadline);
+  if (to == id_) co_return co_await take_lead(forces, deadline);
+  if (forces || !ordering_->is_receiving(to, log().last().index))
+    co_return co_await forward_transfer(to, arguments, deadline);
   co_await let_log_arrive(to, deadline);  // a successor that lags far must not hold up the writers
   const auto paused = intake_.pause();
   co_await let_log_arrive(to, deadline);
@@ -300,7 +314,7 @@ awaitable<group_answer> fixed_engine<Env>::transfer(bytes_view arguments, time_p
 template <environment Env>
 awaitable<void> fixed_engine<Env>::let_log_arrive(node_id successor, time_point deadline) {
   const index_t last = log().last().index;
-  while (!has_stopped_ && is_receiving(successor, last) && env_.now() < deadline) {
+  while (!has_stopped_ && ordering_->is_receiving(successor, last) && env_.now() < deadline) {
     (void)co_await changed(std::min(deadline, env_.now() + poll_period));
   }
 }
@@ -320,20 +334,27 @@ awaitable<void> fixed_engine<Env>::answer_transfer(const rpc_request& in, rpc_re
   reply_with(done, out);
 }
 
+// Force on a leader that keeps its term means that its whole group has gone back to a backup.
 template <environment Env>
-awaitable<group_answer> fixed_engine<Env>::begin_history(duration limit) {
+awaitable<group_answer> fixed_engine<Env>::take_lead(bool forces, time_point deadline) {
+  const std::uint64_t tenure = ordering_->role().tenure;
+  group_answer done = co_await ordering_->take_lead(forces, deadline);
+  if (!done.ok() || !forces || tenure == 0 || ordering_->role().tenure != tenure) co_return done;
   if (!status().is_established) co_return answer_of_node(errc::not_leader);
-  const std::string record = next_history(*machine_.table, env_.random());
-  group_answer done = co_await propose(as_bytes(record), limit);
-  done.result.clear();
+  was_restored_ = true;
+  established_in_ = 0;
+  notify_changed();
+  while (leads_in(tenure) && established_in_ != tenure && env_.now() < deadline) (void)co_await changed(deadline);
+  if (established_in_ != tenure) co_return lockstep::detail::timed_out_answer();
+  done.at = status().applied;
   co_return done;
 }
 
 template <environment Env>
 awaitable<group_answer> fixed_engine<Env>::snapshot(duration limit) {
   const time_point deadline = saturating_add(env_.now(), limit);
-  checked().room().renew_allowance();
-  for (const index_t wanted = checked().at().index; snapshots().at().index < wanted;) {
+  parts_->room().renew_allowance();
+  for (const index_t wanted = parts_->at().index; snapshots().at().index < wanted;) {
     if (has_stopped_ || env_.now() >= deadline) co_return lockstep::detail::timed_out_answer();
     (void)snapshots().request(wanted);
     (void)co_await changed(std::min(deadline, env_.now() + poll_period));
@@ -345,34 +366,38 @@ awaitable<group_answer> fixed_engine<Env>::snapshot(duration limit) {
 
 template <environment Env>
 awaitable<group_answer> fixed_engine<Env>::check_state(duration limit) {
-  if (!checked().compares_states()) {
-    co_return refused_answer("this node does not compare states: see the period and max_state_bytes of its checks");
-  }
-  const time_point deadline = saturating_add(env_.now(), limit);
-  for (const index_t wanted = checked().at().index; checked().equal_at() < wanted && checked().difference().empty();) {
-    if (has_stopped_ || env_.now() >= deadline) co_return lockstep::detail::timed_out_answer();
-    (void)co_await changed(std::min(deadline, env_.now() + poll_period));
-  }
+  applied_state<Env>& state = parts_->state();
+  if (!state.compares()) co_return refused_answer("this node does not compare states");
+  const gate::holder inside(callers_);
+  const error_code found = co_await state.check_state(saturating_add(env_.now(), limit));
+  if (found && found != errc::diverged) co_return lockstep::detail::timed_out_answer();
   group_answer done;
-  done.at.index = checked().equal_at();
-  done.text = checked().difference();
-  if (!done.text.empty()) done.error = errc::diverged;
+  done.error = found;
+  done.at.index = state.equal_at();
+  done.text = state.difference();
   co_return done;
 }
 
 template <environment Env>
 member_view fixed_engine<Env>::view() {
   const engine_status now = status();
-  std::string why = has_stopped_ ? "this node is closed" : not_ready();
+  std::string why = has_stopped_ ? "this node is closed" : ordering_->not_ready();
   if (why.empty() && now.leader == id_ && !now.is_established) why = "this node begins to lead";
-  return {id_, stable_group(*machine_.table), now.leader == id_, true, now.term, checked().at().index, std::move(why)};
+  return {id_, stable_group(*machine_.table), now.leader == id_, true, now.term, parts_->at().index, std::move(why)};
+}
+
+template <environment Env>
+time_point fixed_engine<Env>::report_events(time_point now) {
+  if (has_stopped_) return time_point::max();
+  if (const auto due = readiness_.look(view().not_ready, now.time_since_epoch())) on_event_(*due);
+  return now + std::chrono::seconds(1);
 }
 
 template <environment Env>
 std::string fixed_engine<Env>::metrics_text() {
   lockstep::detail::member_metrics own(cluster_, id_);
   own.add_sessions(machine_.table->size());
-  return member_metrics() + own.text();
+  return ordering_->metrics_text() + own.text();
 }
 
 }  // namespace lockstep::replicated::detail

@@ -6,84 +6,63 @@
 
 namespace lockstep::replicated::detail {
 
-/// The part of a fixed_engine that is the same for each type of untyped member.
-template <environment Env, class Member, class Options>
-class engine_over : public fixed_engine<Env> {
- public:
-  using options_type = Options;
-
-  engine_over(Env& env, Options& options, const member_options& with, const machine_access& machine)
-      : fixed_engine<Env>(env, options, with, machine) {}
-  awaitable<void> open(const Options& options, std::unique_ptr<any_machine> machine) {
-    auto opening = Member::open_erased(this->env(), options, this->with_history(std::move(machine)));
-    member_ = co_await std::move(opening);
-  }
-  [[nodiscard]] Member& inner() const noexcept { return *member_; }
-
- private:
-  [[nodiscard]] channel_options hello() const final { return member_->hello(); }
-  void serve_member(basic_server<Env>& port) final { member_->serve_on(port); }
-  awaitable<void> close_member() final { return member_->close(); }
-  [[nodiscard]] lockstep::detail::checked_machine<Env>& checked() const final { return member_->machine_; }
-  [[nodiscard]] std::string not_ready() final { return member_->not_ready(); }
-  [[nodiscard]] std::string member_metrics() final { return member_->metrics_text(); }
-
-  std::unique_ptr<Member> member_;
-};
-
 /// What service_member::untyped() returns outside Raft.
-template <environment Env, class Engine, state_machine Machine>
+template <environment Env, class Ordering, state_machine Machine>
 class fixed_member : member_sessions<Machine>, public basic_serving_member<Env> {
  public:
-  static awaitable<std::unique_ptr<fixed_member>> open(Env& env, typename Engine::options_type options,
+  static awaitable<std::unique_ptr<fixed_member>> open(Env& env, typename Ordering::options_type options,
                                                        Machine& machine, member_options with) {
     std::unique_ptr<fixed_member> made(new fixed_member(env, options, machine, with));
     auto adapted = std::make_unique<machine_adaptor<replicated::sessions<Machine>>>(made->with_sessions);
-    awaitable<void> opening = made->own().open(options, std::move(adapted));
-    co_await std::move(opening);
+    auto opening = Ordering::open_for_service(env, options, made->own().with_history(std::move(adapted)));
+    std::unique_ptr<Ordering> opened = co_await std::move(opening);
+    made->ordering_ = opened.get();
+    made->own().stand_on(std::move(opened));
     co_return made;
   }
 
-  [[nodiscard]] auto& node() noexcept { return own().inner().node(); }
+  [[nodiscard]] auto& node() noexcept { return ordering_->node(); }
   [[nodiscard]] member_view status() const { return own().view(); }
   /// The number of open client sessions.
   [[nodiscard]] std::size_t sessions() const noexcept { return this->with_sessions.table().size(); }
   awaitable<error_code> snapshot(duration limit) { return error_of(own().snapshot(limit)); }
   awaitable<error_code> check_state(duration limit) { return error_of(own().check_state(limit)); }
   /// For a leader with followers: see shipping::basic_member.
-  awaitable<std::string> promote(bool forces = false) requires has_promotions<typename Engine::options_type> {
-    return own().inner().promote(forces);
+  awaitable<std::string> promote(bool forces = false) requires has_promotions<typename Ordering::options_type> {
+    return node().promote(forces);
   }
-  awaitable<void> keep_leading() requires has_promotions<typename Engine::options_type> {
-    return own().inner().keep_leading();
+  awaitable<void> keep_leading() requires has_promotions<typename Ordering::options_type> {
+    return ordering_->keep_leading();
   }
 
  private:
   using wrapped = member_sessions<Machine>;
 
-  fixed_member(Env& env, typename Engine::options_type& options, Machine& machine, const member_options& with)
+  fixed_member(Env& env, typename Ordering::options_type& options, Machine& machine, const member_options& with)
       : wrapped(machine),
-        basic_serving_member<Env>(env, with, std::make_unique<Engine>(env, options, with, wrapped::access),
+        basic_serving_member<Env>(env, with, std::make_unique<fixed_engine<Env>>(env, options, with, wrapped::access),
                                   wrapped::access) {
     own().serve_operators(this->service());
   }
 
-  [[nodiscard]] Engine& own() const noexcept { return static_cast<Engine&>(this->engine()); }
+  [[nodiscard]] fixed_engine<Env>& own() const noexcept { return static_cast<fixed_engine<Env>&>(this->engine()); }
   static awaitable<error_code> error_of(awaitable<group_answer> call) {
     const group_answer done = co_await std::move(call);
     co_return done.error;
   }
+
+  Ordering* ordering_ = nullptr;
 };
 
 /// The `Engine` of basic_service.
-/// `Engine`'s parameter has no concept: clang 14 would crash when it precompiles this header.
-template <template <class> class Engine, class Options>
+/// `Ordering`'s parameter has no concept: clang 14 would crash when it precompiles this header.
+template <template <class> class Ordering, class Options>
 struct fixed_service_engine {
   using options = Options;
   template <environment Env>
   using client = basic_group_client<Env>;
   template <environment Env, class Machine>
-  using member = fixed_member<Env, Engine<Env>, Machine>;
+  using member = fixed_member<Env, Ordering<Env>, Machine>;
   static constexpr bool followers_read = false;
 
   static void place(options& own, const cluster& group, node_id id, starts how) {

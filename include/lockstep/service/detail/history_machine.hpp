@@ -7,20 +7,9 @@
 
 #include "lockstep/service/engine.hpp"
 #include "lockstep/state/detail/any_machine.hpp"
-#include "lockstep/state/detail/crash_note.hpp"
 #include "lockstep/state/reports.hpp"
 
 namespace lockstep::replicated::detail {
-
-/// The first record of a group, and of a leader that may lack applied records.
-/// Only the lowest bit of the table's group changes, so clients still know the group by stable_group().
-inline std::string next_history(const session_table& table, std::uint64_t random) {
-  if (table.group() == 0) return encode_history(draw_group(random) | 2, 0, false);
-  // The indexes stay below 2^53 for 100,000 histories, so that JSON keeps them exact.
-  return encode_history(table.group() ^ 1, table.id_base() + (std::uint64_t{1} << 34) + (random >> 28), true);
-}
-
-inline group_id stable_group(const session_table& table) { return table.group() & ~group_id{1}; }
 
 class history_machine final : public any_machine {
  public:
@@ -33,7 +22,6 @@ class history_machine final : public any_machine {
         on_progress_(std::move(on_progress)) {}
 
   fingerprint apply(const entry& next, byte_buffer& result) override {
-    const crash_note note(next.at.index);
     const bool is_history = as_text(next.payload).starts_with(history_request);
     if (access_.table->group() == 0 && !is_history) throw std::runtime_error("this log is not a service's");
     entry shifted = next;

@@ -81,11 +81,8 @@ class member_keepalives {
 template <environment Env>
 void member_keepalives<Env>::guard_sessions_from(bytes_view record) {
   if (record.size() < long_record_bytes || machine_.table->group() == 0) return;
-  if (log_.may_predate_grace() && !machine_.table->knows_grace()) {
-    for (const announcement& each : engine_.announcements()) {
-      if (!each.has("grace")) return;
-    }
-  }
+  const bool is_new_kind = log_.may_predate_grace() && !machine_.table->knows_grace();
+  if (is_new_kind && support_for(engine_.announcements(), "grace") != support::whole) return;
   const std::uint64_t passed_ns =
       engine_.log_time_ns(env_.now()) + 3 * (log_.uncommitted_bytes() + record.size()) * longest_ns_per_byte;
   if (machine_.next_expiry_ns(passed_ns).value_or(passed_ns) >= passed_ns) return;

@@ -1,11 +1,9 @@
 // member_leading: the decisions that a member makes only as the leader. It writes the records that no client asks for,
-// ticks and upgrades, and refuses the requests that must not enter the log.
-//
-// This is the one gate for new kinds of records: each member announces what it knows, and the leader uses a feature
-// once all of them have announced it.
+// ticks, upgrades and those that begin a history, and refuses the requests that must not enter the log.
 #pragma once
 
 #include "lockstep/async/task_group.hpp"
+#include "lockstep/service/detail/history_record.hpp"
 #include "lockstep/service/engine.hpp"
 
 #include <string>
@@ -50,7 +48,10 @@ class member_leading {
   [[nodiscard]] bool must_name_history(const engine_status& status) const {
     return (status.has_predecessor || machine_.table->group() != 0) && may_name_history(status);
   }
-  [[nodiscard]] std::string history_record(const engine_status& status);
+  [[nodiscard]] std::string history_record(const engine_status& status) {
+    return next_history(*machine_.table, status.history, status.has_predecessor, env_.random());
+  }
+  [[nodiscard]] std::string next_record(const engine_status& status);
   [[nodiscard]] std::optional<std::uint64_t> next_deadline_ns(std::uint64_t now_ns) const;
   awaitable<void> write(std::string record);
 
@@ -76,23 +77,20 @@ void member_leading<Env>::plan_if_changed(const engine_status& status) {
   const auto now = std::tuple(status.term, status.members_index, status.announcements, writes_);
   if (std::exchange(planned_for_, now) == now) return;
   std::vector<std::pair<node_id, std::string>> shapes;
-  bool are_all_connected = true;
-  bool is_one_older = false;
-  bool lacks_history = false;
-  for (const announcement& each : engine_.announcements()) {
+  const std::vector<announcement> others = engine_.announcements();
+  for (const announcement& each : others) {
     if (each.text) shapes.emplace_back(each.member, each.text->substr(each.text->find('\n') + 1));
-    are_all_connected = are_all_connected && each.text;
-    lacks_history = lacks_history || (each.text && !each.has("history"));
-    is_one_older = is_one_older || (!each.text && each.is_connected);
   }
-  all_have_features_ = are_all_connected;
+  const support of_shapes = support_for(others, "1");
+  all_have_features_ = of_shapes == support::whole;
   // A release that knows the record has founded a successor, so that need not wait for a member that is down.
-  all_know_history_ = !lacks_history && (are_all_connected || (status.has_predecessor && !is_one_older));
+  all_know_history_ = support_for(others, "history") >= (status.has_predecessor ? support::unheard : support::whole);
   const service_rules* const service = machine_.service;
   if (!service) return;
   // A new group need not wait for a founder that is down. If that one does not fit, it stops at the first record.
   const bool is_new = machine_.table->time_ns() == 0;
-  plan_ = plan_shapes(service->own(), service->agreed(), shapes, are_all_connected || (is_new && !is_one_older));
+  plan_ = plan_shapes(service->own(), service->agreed(), shapes,
+                      all_have_features_ || (is_new && of_shapes == support::unheard));
   service->retire_in(plan_.allowed);
   allows_all_ = plan_.allowed.text(with_names::no) == service->own().text(with_names::no);
 }
@@ -109,20 +107,23 @@ bool member_leading<Env>::is_ready() {
 // --- records of the leader
 
 template <environment Env>
-std::string member_leading<Env>::history_record(const engine_status& status) {
-  // Ids keep ascending. For more than a hundred restores they stay below 2^53, so that JSON keeps them exact.
-  const std::uint64_t id_base = machine_.table->id_base() + (std::uint64_t{1} << 40) + (env_.random() >> 18);
-  return encode_history(status.history, id_base, status.has_predecessor);
+std::string member_leading<Env>::next_record(const engine_status& status) {
+  if (status.owes_first_record) {
+    const bool begins_history = machine_.table->group() == 0 || status.may_lack_records;
+    return begins_history ? history_record(status) : std::string();
+  }
+  if (must_name_history(status)) return history_record(status);
+  return plan_.next.empty() ? std::string(tick_request) : std::string(upgrade_request) + plan_.next;
 }
 
 template <environment Env>
 time_point member_leading<Env>::look(task_group& tasks) {
   const engine_status status = engine_.status();
-  if (is_writing_ || !status.is_established) return time_point::max();
-  plan_if_changed(status);
+  if (is_writing_ || !(status.is_established || status.owes_first_record)) return time_point::max();
+  if (status.is_established) plan_if_changed(status);
   const time_point now = env_.now();
   time_point due = write_again_at_;
-  if (plan_.next.empty() && !must_name_history(status)) {
+  if (status.is_established && plan_.next.empty() && !must_name_history(status)) {
     if (machine_.table->time_ns() == 0) return time_point::max();  // the first record starts the clock
     const std::uint64_t now_ns = engine_.log_time_ns(now);
     const std::optional<std::uint64_t> deadline_ns = next_deadline_ns(now_ns);
@@ -133,11 +134,7 @@ time_point member_leading<Env>::look(task_group& tasks) {
   }
   if (due > now) return due;
   is_writing_ = true;
-  if (must_name_history(status)) {
-    tasks.spawn(write(history_record(status)));
-  } else {
-    tasks.spawn(write(plan_.next.empty() ? std::string(tick_request) : std::string(upgrade_request) + plan_.next));
-  }
+  tasks.spawn(write(next_record(status)));
   return is_writing_ ? time_point::max() : write_again_at_;  // a refusal at once wakes no caller
 }
 

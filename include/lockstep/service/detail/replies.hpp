@@ -4,7 +4,7 @@
 #include "lockstep/rpc/service.hpp"
 #include "lockstep/service/group_calls.hpp"
 #include "lockstep/state/detail/disk_reserve.hpp"
-#include "lockstep/state/group_answer.hpp"
+#include "lockstep/state/detail/limits.hpp"
 
 #include <algorithm>
 
@@ -54,13 +54,6 @@ inline void reply_with(const group_answer& done, rpc_reply& out) {
                           done.error == errc::wrong_node;
     out.fail(is_final ? std::uint32_t{refused_request} : 0, done.message());
   }
-}
-
-inline group_answer refused_answer(std::string why) {
-  group_answer answer;
-  answer.error = generic_error(std::errc::invalid_argument);
-  answer.text = std::move(why);
-  return answer;
 }
 
 }  // namespace lockstep::replicated::detail

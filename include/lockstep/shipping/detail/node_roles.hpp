@@ -178,8 +178,9 @@ awaitable<void> basic_node<Env>::begin_epoch(epoch_t epoch) {
   const record_kind kind = state_.write_claim(own, payload);
   const position at = log().append(epoch, payload.view(), kind);
   co_await log().sync();
-  co_await store_.snapshots().wait_while_held();
-  while (state_.at().index < at.index && store_.apply_some()) continue;
+  do {
+    co_await store_.snapshots().wait_while_held();
+  } while (state_.at().index < at.index && store_.apply_some());
   program_.report({about::leader, false, "leading in epoch " + std::to_string(epoch)});
 }
 
@@ -195,7 +196,7 @@ awaitable<void> basic_node<Env>::run() {
   tasks_.spawn(following_->run());
   tasks_.spawn(govern());
   tasks_.spawn(patrol());
-  if (options_.start != start_as::member) tasks_.spawn(room_.run(tasks_));
+  if (options_.start != start_as::member) tasks_.spawn(room_.run());
   co_await tasks_.join_passing_cancellation();
 }
 

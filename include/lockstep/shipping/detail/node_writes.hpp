@@ -69,17 +69,67 @@ awaitable<position> basic_node<Env>::commit_until(time_point deadline, std::span
 
 template <environment Env>
 awaitable<void> basic_node<Env>::commit_many(std::span<const bytes_view> payloads, std::vector<position>& appended) {
-  appended.clear();
+  if (append(payloads, appended) != 0)
+    co_await acknowledged(appended.back(), payloads.front().size(), time_point::max());
+}
+
+template <environment Env>
+log_role basic_node<Env>::role() {
+  log_role now;
+  now.term = latest().epoch;
+  now.promised = std::max(now.term, core_.promised().epoch);
+  if (is(phase::leading)) now.tenure = tenures_ + now.term;  // a forced promotion of the leader raises only its epoch
+  now.appends = is(phase::leading) && moves_records();
+  now.has_state = store_.is_readable();
+  return now;
+}
+
+template <environment Env>
+bool basic_node<Env>::claim_room_now(std::size_t bytes) {
+  if (!is(phase::leading) || !moves_records() || !draining_.empty()) return false;
+  if (!room_claim(room_, bytes).try_enter(env_.now())) return false;
+  room_.on_applied(bytes);
+  return true;
+}
+
+template <environment Env>
+bool basic_node<Env>::stage(std::span<const bytes_view> pieces, record_kind kind, std::size_t bytes) {
   try {
-    require_writable();
-    const std::size_t bytes = load_of(payloads).bytes + payloads.size() * log_format::record_bytes(0);
-    if (!room_claim(room_, bytes).try_enter(env_.now())) co_return;
-    room_.on_applied(bytes);
-    for (const bytes_view each : payloads) appended.push_back(log().append(latest().epoch, each));
-  } catch (const std::runtime_error&) {
-    // commit() waits for room, or reports the reason.
+    (void)log().append(latest().epoch, pieces, kind);
+    return true;
+  } catch (const system_error& why) {
+    if (why.code() != errc::overloaded && why.code() != errc::record_too_large) (void)note_write_failure(why, bytes);
+    return false;
   }
-  if (!appended.empty()) co_await acknowledged(appended.back(), payloads.front().size(), time_point::max());
+}
+
+template <environment Env>
+std::size_t basic_node<Env>::append(std::span<const bytes_view> payloads, std::vector<position>& appended) {
+  appended.clear();
+  if (!claim_room_now(load_of(payloads).bytes + payloads.size() * log_format::record_bytes(0))) return 0;
+  for (const bytes_view& each : payloads) {
+    if (!stage({&each, 1}, data_record, each.size())) break;
+    appended.push_back(log().last());
+  }
+  return appended.size();
+}
+
+template <environment Env>
+bool basic_node<Env>::append(std::span<const bytes_view> pieces, record_kind kind) {
+  const std::size_t bytes = load_of(pieces).bytes;
+  return claim_room_now(bytes) && stage(pieces, kind, bytes);
+}
+
+template <environment Env>
+awaitable<bool> basic_node<Env>::confirm(position last, time_point deadline) {
+  try {
+    co_await acknowledged(last, 0, deadline);
+  } catch (const error&) {
+    co_return false;
+  } catch (const replicated::apply_failed&) {  // it stops the node too
+    co_return false;
+  }
+  co_return true;
 }
 
 /// Call it in the handler of `why`. @return the text for the caller.

@@ -10,16 +10,17 @@ inline system_error no_room_error() {
   return {generic_error(std::errc::no_space_on_device), "the rest of the disk is kept for a snapshot"};
 }
 
-template <environment Env>
 struct no_other_members {
-  std::map<node_id, basic_rpc_client<Env>> none;
+  replicated::detail::peer_facts none;
 };
 
 template <environment Env>
-class own_room : no_other_members<Env>, public lockstep::detail::room_keeper<Env> {
+class own_room : no_other_members, public lockstep::detail::room_keeper<Env> {
  public:
   own_room(Env& env, basic_snapshots<Env>& snapshots)
-      : lockstep::detail::room_keeper<Env>(env, 0, {}, snapshots, this->none, [] {}), snapshots_(snapshots) {}
+      : lockstep::detail::room_keeper<Env>(
+            env, 0, {}, snapshots, none, [] {}, [] {}),
+        snapshots_(snapshots) {}
 
   /// @throws system_error: no_space_on_device. A follower that is overrun during its snapshot could never free its
   /// disk.

@@ -167,6 +167,8 @@ LOCKSTEP_SIM_DECL std::optional<std::uint64_t> env::free_space(const std::string
   return on_.storage.free_space();
 }
 
+LOCKSTEP_SIM_DECL std::optional<bool> env::certificate_has_expired() const { return on_.certificate_has_expired; }
+
 LOCKSTEP_SIM_DECL std::vector<std::string> env::list(const std::string& path, error_code& ec) {
   if (dead(ec)) return {};
   return disk_->list(path, ec);

@@ -9,6 +9,7 @@
 
 #include "lockstep/base/detail/wire_texts.hpp"
 #include "lockstep/log/append_log.hpp"
+#include "lockstep/state/detail/room_rule.hpp"
 
 #include <algorithm>
 #include <optional>
@@ -29,7 +30,7 @@ awaitable<index_t> seal_log(basic_append_log<Env>& log) {
   co_return boundary > log.base().index ? boundary : log.last().index;
 }
 
-/// The base of raft::detail::node_space and of room_keeper, which also mind the other members' disks.
+/// The base of raft::detail::node_space and of room_keeper, which free the disk. room_rule.hpp judges commands.
 template <environment Env>
 class disk_reserve {
  public:
@@ -68,7 +69,7 @@ class disk_reserve {
   void renew_allowance() noexcept { allowance_.reset(); }
 
  protected:
-  enum class verdict : std::uint8_t { fits, later, full };
+  using verdict = replicated::detail::room_verdict;
 
   static constexpr duration period = std::chrono::milliseconds(250);
   static constexpr std::int64_t small_bytes = 1024;
@@ -89,7 +90,8 @@ class disk_reserve {
     return slack_ - 2 * (appended_ + bytes) - margin();
   }
   [[nodiscard]] bool can_make_room() const { return may_compact_ && !has_failed_ && log_bytes_ >= margin() / 8; }
-  [[nodiscard]] std::int64_t possible_slack() const { return slack_ + (can_make_room() ? log_bytes_ : 0); }
+  [[nodiscard]] std::int64_t possible_slack() const { return slack_ + freeable(); }
+  [[nodiscard]] replicated::detail::disk_room own_disk() const { return {spare_after(0), freeable(), 0, margin()}; }
   /// Only a snapshot shows whether the commands since the last one have deleted data.
   [[nodiscard]] bool should_try_snapshot_at(index_t last) const {
     if (!is_short_ || !may_compact_ || last <= snapshot_index_) return false;
@@ -117,6 +119,7 @@ class disk_reserve {
  private:
   static constexpr std::int64_t unlimited = std::int64_t{1} << 60;
 
+  [[nodiscard]] std::int64_t freeable() const { return can_make_room() ? log_bytes_ : 0; }
   [[nodiscard]] std::int64_t for_elections() const { return least_margin_ / 16; }
   void read_disk(const basic_append_log<Env>& log);
 

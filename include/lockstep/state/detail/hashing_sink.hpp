@@ -34,30 +34,22 @@ class stream_pace {
   std::size_t bytes_ = 0;
 };
 
-template <environment Env>
 class hashing_sink final : public replicated::snapshot_sink {
  public:
-  hashing_sink(Env& env, std::uint64_t most_bytes) : most_bytes_(most_bytes), pace_(env) {}
+  explicit hashing_sink(std::uint64_t most_bytes) : left_(most_bytes) {}
 
   /// @throws system_error: record_too_large, beyond `most_bytes`.
   awaitable<void> write(bytes_view bytes) override {
-    count += bytes.size();
-    if (count > most_bytes_) throw system_error(errc::record_too_large);
-    while (!bytes.empty()) {
-      const bytes_view piece = bytes.first(std::min(bytes.size(), 2 * state_bytes_per_turn));
-      hash.add(piece);
-      bytes = bytes.subspan(piece.size());
-      if (yields && pace_.is_due_after(piece.size())) co_await pace_.yield();
-    }
+    if (bytes.size() > left_) throw system_error(errc::record_too_large);
+    left_ -= bytes.size();
+    hash.add(bytes);
+    co_return;
   }
 
   xxh3_stream hash;
-  std::uint64_t count = 0;
-  bool yields = true;
 
  private:
-  const std::uint64_t most_bytes_;
-  stream_pace<Env> pace_;
+  std::uint64_t left_;
 };
 
 }  // namespace lockstep::detail

@@ -1,4 +1,4 @@
-// The limits of a member's apply(): its size and its time.
+// A member's answers to a request that passes a limit of size or time, or is invalid.
 #pragma once
 
 #include "lockstep/flow/admission_queue.hpp"
@@ -16,6 +16,17 @@ inline group_answer busy_answer() {
   busy.is_busy = true;
   return busy;
 }
+
+namespace detail {
+
+inline group_answer refused_answer(std::string why) {
+  group_answer answer;
+  answer.error = generic_error(std::errc::invalid_argument);
+  answer.text = std::move(why);
+  return answer;
+}
+
+}  // namespace detail
 
 }  // namespace lockstep::replicated
 

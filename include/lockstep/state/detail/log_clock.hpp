@@ -3,7 +3,7 @@
 // The rule: the clock never shows more than the time of the log's last command, plus the time that has really passed
 // since that command was written. So each command that the log takes sets the clock, even back.
 //
-// A reading that keeps the rule for one log also keeps it for any log that has no later command. A Raft node
+// A reading that keeps the rule for one log also keeps it for any log that has no later command. A member
 // takes the readings of other members, and of its own earlier incarnation, together with the position that they are
 // for. That keeps time running in an idle group whose members restart one after the other.
 #pragma once
@@ -42,12 +42,23 @@ class log_clock {
   void set(index_t index, std::uint64_t time_ns) {
     last_command_ = index;
     last_ns_ = time_ns;
+    covered_epoch_ = 0;
     shown_ = {time_ns, env_.now()};
   }
   /// As set(), for a command that has just arrived from the leader.
   void follow(index_t index, std::uint64_t time_ns) {
     set(index, time_ns);
     may_jump_to_calendar_ = false;
+  }
+  /// The clock has followed all commands of the log, whose last record has this epoch.
+  void cover(epoch_t epoch) noexcept { covered_epoch_ = epoch; }
+  /// Whether the clock has followed the command at `at`, or a later one.
+  [[nodiscard]] bool covers(const position& at) const noexcept {
+    return at.epoch <= covered_epoch_ && at.index <= last_command_;
+  }
+  /// For a command that is being applied. One that is covered would only set the clock back by the time of its commit.
+  void follow_applied(const position& at, std::uint64_t time_ns, bool is_replayed) {
+    if (!covers(at)) is_replayed ? set(at.index, time_ns) : follow(at.index, time_ns);
   }
   void truncate_after(index_t index) noexcept { last_command_ = std::min(last_command_, index); }
   /// Takes a reading for this log up to `index`. An outdated one is still better than the wall clock.
@@ -63,11 +74,13 @@ class log_clock {
   void offer(node_id from, const position& last, std::uint64_t time_ns) {
     offers_[from] = {last, {time_ns, env_.now()}};
   }
+  [[nodiscard]] bool has_offers() const noexcept { return !offers_.empty(); }
+  /// @param end  the clock has followed the log's commands up to here.
   template <class Log>
-  void take_offers(Log& log) {
+  void take_offers(Log& log, const position& end) {
     for (auto each = offers_.begin(); each != offers_.end();) {
       const auto& [last, theirs] = each->second;
-      if (last.index > log.last().index) {
+      if (last.index > end.index) {
         ++each;
         continue;
       }
@@ -91,10 +104,14 @@ class log_clock {
     return read(now);
   }
 
+  /// This leader has given its commands up to `index` a result of time_at().
+  void note_own(index_t index, std::uint64_t time_ns) noexcept {
+    last_command_ = index;
+    last_ns_ = time_ns;
+  }
   /// Returns the encoded time for this leader's new commands up to `index`.
   std::array<std::byte, timestamp_bytes> stamp(index_t index) {
-    last_command_ = index;
-    last_ns_ = time_at(env_.now());
+    note_own(index, time_at(env_.now()));
     std::array<std::byte, timestamp_bytes> encoded;
     store_le(encoded.data(), last_ns_);
     return encoded;
@@ -126,6 +143,7 @@ class log_clock {
   Env& env_;
   bool may_jump_to_calendar_;  // until this process has written or received a command
   index_t last_command_ = 0;
+  epoch_t covered_epoch_ = 0;
   std::uint64_t last_ns_ = 0;
   running_time shown_;
   std::map<node_id, offered> offers_;

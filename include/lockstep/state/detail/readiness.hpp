@@ -95,6 +95,24 @@ class lag_watch {
   time_point due_at_{};
 };
 
+template <environment Env>
+bool has_certificate([[maybe_unused]] Env& env) {
+  if constexpr (requires { env.encrypted_by(); }) return env.encrypted_by() != nullptr;
+  if constexpr (requires { env.certificate_has_expired(); }) return env.certificate_has_expired().has_value();
+  return false;
+}
+
+/// How long a member may wait before it looks at its certificate again. A host has thousands of idle ones.
+template <environment Env>
+duration until_certificate_check([[maybe_unused]] Env& env) {
+  if constexpr (requires { env.encrypted_by(); }) {
+    constexpr std::chrono::seconds longest(30);
+    const std::optional<std::chrono::sys_seconds> expiry = env.encrypted_by()->expiry();
+    if (expiry && *expiry > std::chrono::floor<std::chrono::seconds>(env.wall_now()) + longest) return longest;
+  }
+  return std::chrono::seconds(1);
+}
+
 /// Why clients should use another member. Empty: this one is ready.
 /// @param own_reason  that of the way of replication, or empty. A stalled disk comes first, because it causes others.
 template <environment Env>

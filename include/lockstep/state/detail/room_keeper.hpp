@@ -1,26 +1,15 @@
 // room_keeper: keeps a disk_reserve for a member outside Raft. A command claims its room before it has any effect.
-// Members with short disks tell the others, so that those do not overrun them.
+// A short disk is among the member's facts, so that the others do not overrun it.
 #pragma once
 
-#include "lockstep/async/task_group.hpp"
-#include "lockstep/rpc/client.hpp"
 #include "lockstep/state/detail/disk_reserve.hpp"
 #include "lockstep/state/detail/limits.hpp"
+#include "lockstep/state/detail/peer_facts.hpp"
 #include "lockstep/state/snapshots.hpp"
 
 #include <list>
-#include <map>
-#include <set>
 
 namespace lockstep::detail {
-
-struct room_notice {
-  node_id from = 0;
-  std::int64_t spare = 0;  ///< slack beyond the margin
-  bool can_make_more = false;
-  std::int64_t wanted = 0;  ///< by a command that waits there
-};
-inline constexpr rpc_method<room_notice, bool> tell_room{3};
 
 inline replicated::group_answer no_room_answer() {
   replicated::group_answer answer;
@@ -95,15 +84,17 @@ class room_keeper : public disk_reserve<Env> {
     bool is_granted_ = false;
   };
 
+  /// @param on_change  is called when it has changed this member's facts.
   room_keeper(Env& env, node_id id, room_rules rules, basic_snapshots<Env>& snapshots,
-              std::map<node_id, basic_rpc_client<Env>>& others, std::function<void()> on_full)
+              replicated::detail::peer_facts& facts, std::function<void()> on_change, std::function<void()> on_full)
       : disk_reserve<Env>(env, !keeps_whole_log(snapshots.options())),
         env_(env),
         id_(id),
         copies_(rules.copies),
         writers_(static_cast<std::int64_t>(rules.writers)),
         snapshots_(snapshots),
-        others_(others),
+        facts_(facts),
+        on_change_(std::move(on_change)),
         on_full_(std::move(on_full)),
         due_(env) {}
   room_keeper(const room_keeper&) = delete;
@@ -113,11 +104,11 @@ class room_keeper : public disk_reserve<Env> {
   /// Of the commands whose calls have not ended.
   [[nodiscard]] std::uint64_t claimed_bytes() const noexcept { return static_cast<std::uint64_t>(claims_->bytes); }
 
-  /// Makes room until it is cancelled. @param tasks  the group that runs this.
-  awaitable<void> run(task_group& tasks) {
+  /// Makes room until it is cancelled.
+  awaitable<void> run() {
     if (!is_stopped_) claims_->running = this;
     first_failure failure;
-    co_await failure.of(keep_room(tasks));
+    co_await failure.of(keep_room());
     stop();
     failure.rethrow();
   }
@@ -127,29 +118,17 @@ class room_keeper : public disk_reserve<Env> {
     claims_->running = nullptr;
   }
   void on_applied(std::size_t command_bytes) {
-    for (auto& [id, other] : heard_) {
-      // Its next notice tells whether a snapshot gives these bytes back.
-      if (other.notice.spare >= 2 * writers_ * stored(command_bytes)) other.notice.can_make_more = true;
-      other.notice.spare -= 2 * stored(command_bytes);
-    }
+    if (facts_.is_another_short()) facts_.count_stored({stored(command_bytes), 0, writers_});
     if (this->count_appended(static_cast<std::uint64_t>(stored(command_bytes)))) due_.notify_all();
   }
-  awaitable<bool> hear(room_notice notice) {
-    constexpr std::int64_t most = std::int64_t{1} << 50;
-    if (!others_.contains(notice.from)) co_return false;
-    notice.spare = std::clamp(notice.spare, -most, most);
-    heard_[notice.from] = {notice, env_.now()};
-    if (notice.wanted <= 0) co_return true;
-    this->want(std::min(notice.wanted, most));
+  /// A command of this size waits at another member.
+  void on_wanted(std::int64_t bytes) {
+    if (bytes <= 0) return;
+    this->want(bytes);
     due_.notify_all();
-    co_return true;
   }
 
  private:
-  struct heard_notice {
-    room_notice notice;
-    time_point at;
-  };
   // An attempt to replace the log by a snapshot.
   struct attempt {
     index_t sealed = 0;  // the end of a segment
@@ -157,34 +136,28 @@ class room_keeper : public disk_reserve<Env> {
   };
 
   static constexpr duration poll_period = std::chrono::milliseconds(10);
-  static constexpr duration notice_life = std::chrono::seconds(2);
 
   static std::int64_t stored(std::size_t command_bytes) {
     constexpr std::size_t most_head_bytes = 24;
     return static_cast<std::int64_t>(log_format::record_bytes(most_head_bytes + command_bytes));
   }
-  [[nodiscard]] room_notice own_notice() const {
-    return {id_, this->spare_after(0), this->can_make_room(), claims_->waiting.empty() ? 0 : waits_for_};
-  }
 
   void measure();
-  [[nodiscard]] verdict judge(const room_notice& disk, std::int64_t bytes) const;
   [[nodiscard]] verdict judge(std::int64_t bytes) const;
   verdict admit(std::int64_t bytes, time_point now);
-  awaitable<void> keep_room(task_group& tasks);
+  awaitable<void> keep_room();
   awaitable<void> make_room();
-  awaitable<void> tell(node_id other);
+  void report();
 
   Env& env_;
   const node_id id_;
   const std::size_t copies_;
   const std::int64_t writers_;
   basic_snapshots<Env>& snapshots_;
-  std::map<node_id, basic_rpc_client<Env>>& others_;
+  replicated::detail::peer_facts& facts_;
+  const std::function<void()> on_change_;
   const std::function<void()> on_full_;
   const std::shared_ptr<claims> claims_ = std::make_shared<claims>();
-  std::map<node_id, heard_notice> heard_;
-  std::set<node_id> being_told_;
   std::optional<attempt> attempt_;
   bool is_stopped_ = false;
   index_t measured_with_ = 0;  // a snapshot
@@ -201,7 +174,6 @@ void room_keeper<Env>::measure() {
   if (is_new || snapshots_.lock().empty()) this->after_snapshot_writes();
   this->on_snapshot(snapshots_.at().index, snapshots_.size_bytes());
   this->measure_disk(snapshots_.log());
-  std::erase_if(heard_, [now = env_.now()](const auto& each) { return now - each.second.at > notice_life; });
   if (judge(this->small_bytes) == verdict::fits) this->renew_allowance();
   if (judge(refused_) == verdict::fits) refused_ = 0;
 }
@@ -209,25 +181,13 @@ void room_keeper<Env>::measure() {
 // --- commands
 
 template <environment Env>
-auto room_keeper<Env>::judge(const room_notice& disk, std::int64_t bytes) const -> verdict {
-  if (disk.spare >= 2 * writers_ * (claims_->bytes + bytes)) return verdict::fits;
-  return disk.can_make_more || disk.spare >= 2 * writers_ * bytes ? verdict::later : verdict::full;
-}
-
-template <environment Env>
 auto room_keeper<Env>::judge(std::int64_t bytes) const -> verdict {
-  const verdict own = judge(own_notice(), bytes);
-  if (own != verdict::fits || heard_.empty()) return own;
-  std::size_t with_room = others_.size() + 1;
-  bool is_one_busy = false;
-  for (const auto& [id, other] : heard_) {
-    const verdict found = judge(other.notice, bytes);
-    if (found != verdict::fits) --with_room;
-    is_one_busy = is_one_busy || found == verdict::later;
-  }
-  // Where all disks are short, a member that is overrun during its snapshot could never free its own.
-  if (is_one_busy && (this->is_short() || with_room < copies_)) return verdict::later;
-  return with_room < copies_ ? verdict::full : verdict::fits;
+  const replicated::detail::room_need need{bytes, claims_->bytes, writers_};
+  if (!facts_.is_another_short()) return judge_disk(this->own_disk(), need);
+  replicated::detail::group_disks disks{id_, this->own_disk(), this->is_short(), {}, {}};
+  for (const auto& [id, other] : facts_.others()) disks.others.emplace(id, other.room);
+  disks.suffice = [this](const quorums::id_set& some) { return some.size() >= copies_; };
+  return judge_room(disks, need);
 }
 
 template <environment Env>
@@ -248,10 +208,9 @@ auto room_keeper<Env>::admit(std::int64_t bytes, time_point now) -> verdict {
 // --- making room
 
 template <environment Env>
-awaitable<void> room_keeper<Env>::keep_room(task_group& tasks) {
-  for (time_point tells_until{}; !is_stopped_;) {
+awaitable<void> room_keeper<Env>::keep_room() {
+  while (!is_stopped_) {
     measure();
-    if (this->is_short() || !claims_->waiting.empty()) tells_until = env_.now() + notice_life;
     try {
       if (this->may_compact() && (this->is_short() || attempt_)) co_await make_room();
     } catch (const system_error& error) {  // the node reports a log that has failed
@@ -259,9 +218,7 @@ awaitable<void> room_keeper<Env>::keep_room(task_group& tasks) {
       attempt_.reset();
       this->on_room_made(false, duration(0));
     }
-    for (const auto& each : others_) {
-      if (env_.now() < tells_until && being_told_.insert(each.first).second) tasks.spawn(tell(each.first));
-    }
+    report();
     const time_point next = env_.now() + (this->is_short() ? 1 : 4) * this->period;
     if (this->is_short() || attempt_) co_await sleep_for(env_, poll_period);
     if (!attempt_) (void)co_await due_.wait(next);
@@ -293,13 +250,15 @@ awaitable<void> room_keeper<Env>::make_room() {
   }
 }
 
-// Earlier releases refuse the method.
+// The others count down what they have heard, so a short disk is reported again even if it has not changed.
 template <environment Env>
-awaitable<void> room_keeper<Env>::tell(node_id other) {
-  const room_notice own = own_notice();
-  (void)co_await others_.at(other).call(tell_room, own, duration(0));
-  co_await sleep_for(env_, 4 * poll_period);
-  being_told_.erase(other);
+void room_keeper<Env>::report() {
+  replicated::detail::disk_room own;
+  if (this->is_short() || !claims_->waiting.empty()) own = this->own_disk();
+  if (!claims_->waiting.empty()) own.wanted = waits_for_;
+  if (own.is_ample() && facts_.own().room == own) return;
+  facts_.change_own().room = own;
+  on_change_();
 }
 
 }  // namespace lockstep::detail

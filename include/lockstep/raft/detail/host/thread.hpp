@@ -148,10 +148,10 @@ awaitable<void> host_thread<Env>::open(group_number number, group& unopened) {
   for (bool is_retry = false; !unopened.is_open; is_retry = true) {
     unopened.node.reset();
     unopened.node = make_(env_, number, options_of(number, unopened));
-    unopened.node->engine().applier_.share_thread(appliers_);
+    unopened.node->engine().share_thread(appliers_);
     try {
       co_await known_.check(number, options_of(number, unopened));
-      co_await open_node(unopened.node->engine());
+      co_await unopened.node->engine().open_directory();
       known_.add(number);
       unopened.is_open = true;
     } catch (const refill_begun& damage) {
@@ -213,7 +213,7 @@ void host_thread<Env>::report(group_number number, const std::exception_ptr& fai
 template <environment Env>
 void host_thread<Env>::note_absence(duration length) {
   for (auto& [number, each] : groups_) {
-    if (each.is_open) each.node->engine().node_.core_for_step().note_absence(length);
+    if (each.is_open) each.node->engine().note_absence(length);
   }
 }
 

@@ -6,22 +6,28 @@
 #include "lockstep/service/detail/keepalives.hpp"
 #include "lockstep/service/engine.hpp"
 #include "lockstep/state/detail/member_port.hpp"
+#include "lockstep/state/detail/readiness_report.hpp"
 
 namespace lockstep::raft::detail {
 
 template <environment Env>
 class member_engine final : public basic_engine<Env>, replicated::detail::keepalive_log {
  public:
-  member_engine(std::unique_ptr<basic_node_base<Env>> unopened, const machine_access& machine,
+  member_engine(Env& env, std::unique_ptr<basic_node_base<Env>> unopened, const machine_access& machine,
                 std::function<void(const member_event&)> on_event)
-      : owned_(std::move(unopened)), node_(*owned_), machine_(machine), watcher_(std::move(on_event)) {
-    node_.node_.checks().announce(announcement_of(machine));
+      : owned_(std::move(unopened)),
+        node_(*owned_),
+        machine_(machine),
+        keepalives_(env, *this, *this, machine),
+        on_event_(on_event),
+        watcher_(std::move(on_event)) {
+    node_.facts().change_own().announcement = announcement_of(machine);
   }
 
   [[nodiscard]] basic_node_base<Env>& node() const noexcept { return node_; }
   /// A command that a follower forwards may crowd its heartbeats' answers off the link.
   void on_arriving(node_id from) {
-    if (node_.node_.leads()) node_.node_.core_for_step().note_transfer(from, node_.node_.now());
+    if (node_.role().appends) node_.note_transfer(from);
   }
 
   [[nodiscard]] channel_options hello() const override { return node_.hello(); }
@@ -31,7 +37,7 @@ class member_engine final : public basic_engine<Env>, replicated::detail::keepal
 
   [[nodiscard]] engine_status status() const override;
   awaitable<error_code> changed(time_point until) override { return node_.changed(until); }
-  void notify_changed() override { node_.node_.notify_changed(); }
+  void notify_changed() override { node_.notify_changed(); }
   [[nodiscard]] const std::map<node_id, std::string>& addresses() const override {
     return node_.core().members().addresses;
   }
@@ -40,14 +46,14 @@ class member_engine final : public basic_engine<Env>, replicated::detail::keepal
   [[nodiscard]] std::string why_stalled() const override {
     return node_.is_stalled() ? node_.status().trouble : std::string();
   }
-  [[nodiscard]] std::uint64_t shown_time_ns(time_point now) const override { return node_.node_.clock().read(now); }
+  [[nodiscard]] std::uint64_t shown_time_ns(time_point now) const override { return node_.clock().read(now); }
   void look() override;
 
-  [[nodiscard]] std::uint64_t log_time_ns(time_point now) override { return node_.node_.clock().time_at(now); }
+  [[nodiscard]] std::uint64_t log_time_ns(time_point now) override { return node_.clock().time_at(now); }
   [[nodiscard]] std::size_t max_record_bytes() const override {
-    return node_.node_.options().log.max_payload_bytes - timestamp_bytes;
+    return node_.options().log.max_payload_bytes - timestamp_bytes;
   }
-  [[nodiscard]] lockstep::detail::leader_intake<Env>& intake() override { return node_.node_.intake(); }
+  [[nodiscard]] lockstep::detail::leader_intake<Env>& intake() override { return node_.intake(); }
   awaitable<group_answer> propose(bytes_view record, duration limit) override;
   awaitable<std::size_t> propose_many(std::span<const bytes_view> records, byte_buffer& results,
                                       duration limit) override {
@@ -63,28 +69,25 @@ class member_engine final : public basic_engine<Env>, replicated::detail::keepal
   [[nodiscard]] std::string metrics_text() override {
     return raft::metrics_text(node_.status(), machine_.table->size(), node_.vitals());
   }
-  time_point report_events(time_point now) override { return watcher_.look(node_.status(), now); }
+  time_point report_events(time_point now) override;
 
  private:
-  [[nodiscard]] bool has_state() const noexcept {
-    return node_.applier_.is_usable() && !node_.node_.stopped() && !node_.node_.options().witness;
-  }
-  void seal_upgrade();
   [[nodiscard]] std::string_view used_features() const noexcept;
 
-  [[nodiscard]] std::uint64_t tenure() const override { return node_.node_.leads() ? node_.core().term() : 0; }
+  [[nodiscard]] std::uint64_t tenure() const override { return node_.role().tenure; }
   [[nodiscard]] index_t committed() const override { return node_.core().commit(); }
   [[nodiscard]] std::uint64_t uncommitted_bytes() const override { return node_.core().uncommitted_bytes(); }
-  bool append(bytes_view record) override { return !node_.must_wait_to_append(record) && !node_.step_proposal(record); }
+  bool append(bytes_view record) override { return node_.append_upkeep(record); }
   [[nodiscard]] position last_position() const override { return node_.log().last(); }
-  [[nodiscard]] std::uint64_t last_time_ns() const override { return node_.node_.clock().last_ns(); }
+  [[nodiscard]] std::uint64_t last_time_ns() const override { return node_.clock().last_ns(); }
 
   const std::unique_ptr<basic_node_base<Env>> owned_;
   basic_node_base<Env>& node_;
   const machine_access& machine_;
-  replicated::detail::member_keepalives<Env> keepalives_{node_.node_.env(), *this, *this, machine_};
+  replicated::detail::member_keepalives<Env> keepalives_;
+  const std::function<void(const member_event&)> on_event_;
   member_watcher watcher_;
-  unsigned sealed_version_ = 0;
+  lockstep::detail::readiness_report readiness_;
 };
 
 template <environment Env>
@@ -101,13 +104,14 @@ engine_status member_engine<Env>::status() const {
   made.id = core.id();
   made.leader = core.leader();
   made.term = core.term();
-  made.applied = node_.applier_.applied();
-  made.has_state = has_state();
-  made.is_established = node_.node_.leads() && made.applied.epoch == made.term && made.has_state;
-  made.has_stopped = node_.node_.stopped();
+  made.applied = node_.state().at();
+  const log_role now = node_.role();
+  made.has_state = now.has_state;
+  made.is_established = now.appends && made.applied.epoch == made.term && made.has_state;
+  made.has_stopped = node_.has_stopped();
   made.followers_read = true;
   made.members_index = core.members_index();
-  made.announcements = node_.node_.checks().announcements();
+  made.announcements = node_.facts().announcements();
   made.history = core.group();
   made.has_predecessor = made.term >= terms_per_history;
   return made;
@@ -118,31 +122,30 @@ std::vector<announcement> member_engine<Env>::announcements() const {
   std::vector<announcement> all;
   const configuration& members = node_.core().members();
   members.for_each_member([&](node_id id) {
-    if (id == node_.node_.id() || members.witnesses.contains(id)) return;
-    all.push_back({id, node_.node_.checks().announcement_of(id), node_.connected(id)});
+    if (id == node_.core().id() || members.witnesses.contains(id)) return;
+    all.push_back({id, node_.facts().announcement_of(id), node_.connected(id)});
   });
   return all;
 }
 
 template <environment Env>
 void member_engine<Env>::look() {
-  node_.node_.require_features(used_features());
-  if (machine_.service && node_.node_.options().snapshot_after_bytes != 0) seal_upgrade();
+  node_.require_features(used_features());
+  if (service_rules* const rules = machine_.service)
+    node_.seal_upgrade(std::exchange(rules->unsaved_upgrade, 0), rules->version());
   if (status().is_established) keepalives_.look(node_.applied());
 }
 
-// A later release must replay neither an upgrade nor the records before it.
+// The watcher reports trouble, and why there is no leader. A program with an untyped member logs the other reasons.
 template <environment Env>
-void member_engine<Env>::seal_upgrade() {
-  const index_t upgrade = std::exchange(machine_.service->unsaved_upgrade, 0);
-  if (upgrade != 0) node_.snapshots_.require(upgrade);
-  const unsigned version = machine_.service->version();
-  // A snapshot that is being restored has set the version, but not yet the position.
-  if (has_state() && std::exchange(sealed_version_, version) != version) node_.snapshots_.note_upgrade(node_.applied());
-  node_markers<Env>& markers = node_.node_.markers();
-  if (version == 0 || node_.snapshot_index() == 0 || markers.has(marker::upgraded)) return;
-  markers.set_at_once(marker::upgraded, "This node does not replay its log without a snapshot.");
-  node_.node_.notify_changed();
+time_point member_engine<Env>::report_events(time_point now) {
+  if (const std::string advice = node_.state().take_advice(); !advice.empty())
+    lockstep::detail::report_event(on_event_, member_event::about::snapshot, true, advice);
+  const node_status seen = node_.status();
+  const time_point next = watcher_.look(seen, now);
+  if (!machine_.service || seen.core.leader == 0 || !seen.trouble.empty()) return next;
+  if (const auto due = readiness_.look(seen.not_ready, now.time_since_epoch())) on_event_(*due);
+  return seen.not_ready.empty() ? next : std::min(next, now + std::chrono::seconds(1));
 }
 
 template <environment Env>

@@ -28,7 +28,7 @@ class node_admission {
   void open() {
     is_removed_ = node_.markers().has(marker::removed);
     const bool is_learner = node_.core().members().learners.contains(node_.id());
-    node_.checks().set_ability(ability::catches_up, is_learner || node_.core().must_refill() != 0);
+    node_.facts().set(trait::catches_up, is_learner || node_.core().must_refill() != 0);
   }
   /// Call it when the node begins to run.
   void start() {
@@ -42,7 +42,7 @@ class node_admission {
   /// Whether a rejection may tell the leader to forget what this node has acknowledged. An empty node first waits for a
   /// heartbeat, which shows whether it has lost a disk: an operator must hear of that.
   [[nodiscard]] bool may_report_loss() const { return has_heartbeat_ || node_.storage().is_rebuilding(); }
-  [[nodiscard]] bool catches_up() const { return node_.checks().has_own_ability(ability::catches_up); }
+  [[nodiscard]] bool catches_up() const { return node_.facts().own().has(trait::catches_up); }
   /// See node_status::removed.
   [[nodiscard]] bool is_removed() const;
 
@@ -111,7 +111,7 @@ void node_admission<Env>::wait_if_empty() {
 template <environment Env>
 void node_admission<Env>::begin_waiting(marker why) {
   must_apply_.reset();
-  node_.checks().set_ability(ability::catches_up, true);
+  node_.facts().set(trait::catches_up, true);
   node_.driver().step([this, why]() -> const effects& {
     node_.driver().exclusively(store(why));
     return node_.core_for_step().await_refill(node_.now());
@@ -144,7 +144,7 @@ awaitable<void> node_admission<Env>::follow_progress() {
   }
   if (node_.stopped()) co_return;
   is_following_ = false;
-  node_.checks().set_ability(ability::catches_up, false);
+  node_.facts().set(trait::catches_up, false);
   node_.notify_changed();
 }
 

@@ -1,25 +1,24 @@
-// node_applier: applies committed records to the state machine, and completes the proposals and reads that wait for
-// them. No other part of the node touches the state machine. run() is in node/applying.hpp, the comparison with the
-// other members in node/checks.hpp, and the handling of a state on disk in node/stored.hpp.
+// node_applier: feeds the committed records to the applied_state, and completes the proposals and reads that wait for
+// them. run() is in node/applying.hpp, and the handling of a state on disk in node/stored.hpp.
 #pragma once
 
 #include "lockstep/flow/time_slice.hpp"
 #include "lockstep/raft/detail/node/context.hpp"
 #include "lockstep/raft/detail/node/pending.hpp"
 #include "lockstep/raft/detail/node/shared_thread.hpp"
-#include "lockstep/state/detail/any_machine.hpp"
-#include "lockstep/state/detail/crash_note.hpp"
-#include "lockstep/state/detail/hashing_sink.hpp"
+#include "lockstep/state/detail/applied_state.hpp"
 
 #include <memory>
 
 namespace lockstep::raft::detail {
 
 template <environment Env>
-class node_applier {
+class node_applier final : state_owner {
  public:
   node_applier(node_context<Env>& context, std::unique_ptr<any_machine> machine)
-      : node_(context), machine_(std::move(machine)), machine_lock_(context.env().get_executor()) {}
+      : node_(context),
+        state_(context.env(), context.id(), checks_of(context.options()), std::move(machine),
+               {*this, context.facts(), context.clock(), context.markers(), machine_lock_, holds_}) {}
 
   /// Applies records until the node stops.
   awaitable<void> run();
@@ -27,10 +26,12 @@ class node_applier {
   void apply_up_to(index_t index) noexcept { limit_ = index; }
   void share_thread(shared_thread<Env>& with) noexcept { thread_ = &with; }
 
-  [[nodiscard]] const position& applied() const noexcept { return applied_; }
+  [[nodiscard]] applied_state<Env>& state() noexcept { return state_; }
+  [[nodiscard]] const applied_state<Env>& state() const noexcept { return state_; }
+  [[nodiscard]] const position& applied() const noexcept { return state_.at(); }
   /// Whether the state machine may be read, and includes the record at `index`.
-  [[nodiscard]] bool has_applied(index_t index) const noexcept { return applied_.index >= index && is_usable(); }
-  [[nodiscard]] bool is_usable() const noexcept { return !is_torn_ && !is_unconfirmed_; }
+  [[nodiscard]] bool has_applied(index_t index) const noexcept { return applied().index >= index && is_usable(); }
+  [[nodiscard]] bool is_usable() const noexcept { return !state_.is_torn() && !is_unconfirmed_; }
   /// The configuration at applied().
   [[nodiscard]] const configuration& members() const noexcept { return members_; }
   /// For a node that once was the only voter: sets marker::grown if there are others now.
@@ -61,18 +62,8 @@ class node_applier {
 
   /// Held while a snapshot is taken or installed, or the state is hashed.
   [[nodiscard]] gate& machine_lock() noexcept { return machine_lock_; }
-  void note_state_bytes(std::uint64_t bytes) noexcept { state_bytes_ = bytes; }
-  /// Writes the state at applied(). Applying continues meanwhile, except during a state_hold.
-  awaitable<void> save(snapshot_sink& to);
   /// Replaces the state. Nothing is applied meanwhile, and nothing after a failure.
   awaitable<void> restore(snapshot_source& from, const snapshot_info& info);
-
-  // --- comparing
-
-  /// Makes all members hash their states soon, whatever their size.
-  void ask_for_states();
-  /// Compares the applied state now, if the group is idle. Members of a busy one meet only at the end of a period.
-  awaitable<void> compare_if_idle();
 
   // --- a state on disk
 
@@ -93,20 +84,26 @@ class node_applier {
     std::exception_ptr end(error_code) { return nullptr; }
   };
 
-  class holding;
+  static check_options checks_of(const node_options& options) {
+    check_options checks = options.checks;
+    if (options.witness) checks.period = duration(0);
+    if (options.snapshot_after_bytes == 0) checks.max_state_bytes = 0;
+    return checks;
+  }
+  void notify_changed() override { node_.notify_changed(); }
+  awaitable<error_code> wait_for_change(time_point until) override { return node_.wait_for_change(until); }
+  [[nodiscard]] bool has_stopped() const override { return node_.stopped(); }
+  void spawn(awaitable<void> task) override { node_.driver().spawn(std::move(task)); }
+  [[nodiscard]] const configuration& current_members() const override { return node_.core().members(); }
+  [[nodiscard]] index_t last_index() const override { return node_.log().last().index; }
+  [[nodiscard]] bool is_awaited() const override { return node_.leads() || !reads_.empty(); }
 
   void note_idle_time();
   void apply_batch(const time_slice<Env>& slice);
   void apply_members(configuration next);
   void unread(const record& next, const record_batch& in) noexcept;
   void apply(const record& next, std::optional<std::uint64_t> time_ns);
-  [[noreturn]] static void fail_at(index_t index);
-
-  void make_checkpoint();
-  void check_while_idle();
-  [[nodiscard]] std::uint64_t bytes_to_hash() const;
-  awaitable<void> hash_state(gate::holder locked, std::uint64_t most_bytes);
-  void judge();
+  void look_while_idle();
 
   void commit();
   void commit_if_due();
@@ -118,28 +115,21 @@ class node_applier {
   }
 
   node_context<Env>& node_;
-  std::unique_ptr<any_machine> machine_;
+  gate machine_lock_{node_.env().get_executor()};
+  gate holds_{node_.env().get_executor()};
+  applied_state<Env> state_;
   shared_thread<Env> own_thread_{node_.env(), [this](duration length) { node_.core_for_step().note_absence(length); }};
   shared_thread<Env>* thread_ = &own_thread_;
-  position applied_;
   index_t limit_ = 0;  // the last record that is committed and durable
   configuration members_;
   std::uint64_t applied_bytes_ = 0;
-  bool is_torn_ = false;  // a restore is under way or has failed, or apply() has thrown
   typename basic_append_log<Env>::read_place place_;
   byte_buffer result_;  // reused for each record
   pending_proposals proposals_;
   pending_reads reads_;
-  gate machine_lock_;
-
-  bool is_held_ = false;                      // nothing is applied until a hash or a snapshot has its view of the state
-  bool has_state_ = false;                    // a command was applied, or a state was loaded
-  std::pair<index_t, std::uint64_t> hashed_;  // the record and the limit of the last attempt to hash the state
-  std::uint64_t state_bytes_ = 0;             // as last seen
-  time_point idle_at_ = time_point::max();    // the period has surely ended by then
 
   bool is_on_disk_ = false;
-  bool is_unconfirmed_ = false;  // applied_ is from the machine's disk, and the log has not committed it yet
+  bool is_unconfirmed_ = false;  // applied() is from the machine's disk, and the log has not committed it yet
   index_t committed_ = 0;        // the record in the last mark
   group_id stored_group_ = 0;    // in the mark that was found at the start
   std::size_t mark_bytes_ = 0;
@@ -148,37 +138,15 @@ class node_applier {
 
 template <environment Env>
 awaitable<void> node_applier<Env>::restore(snapshot_source& from, const snapshot_info& info) {
-  is_torn_ = true;
-  if (!node_.options().witness) co_await machine_->restore(from);
-  is_torn_ = is_unconfirmed_ = false;
-  applied_ = info.id.at;
+  co_await state_.restore(node_.options().witness ? nullptr : &from, info.id.at, info.state_bytes);
+  is_unconfirmed_ = false;
   members_ = info.config;
   seek(info.id.at.index + 1);
-  machine_->on_restored(applied_.index);
-  node_.clock().set(applied_.index, machine_->time_ns());
-  state_bytes_ = info.state_bytes;
-  has_state_ = true;
-  node_.checks().restart();
-  node_.health().on_applied(applied_.index, node_.env().now());
+  node_.clock().set(applied().index, state_.machine().time_ns());
+  node_.health().on_applied(applied().index, node_.env().now());
   if (is_on_disk_) commit();
-}
-
-// Call it in a handler.
-template <environment Env>
-void node_applier<Env>::fail_at(index_t index) {
-  const std::string place = "cannot apply record " + std::to_string(index) + ": ";
-  try {
-    throw;
-  } catch (const system_error& error) {
-    throw lockstep::detail::worded_error(error.code(), place + error.what());
-  } catch (const std::exception& error) {
-    throw apply_failed(index, place + error.what());
-  } catch (...) {
-    throw apply_failed(index, place + "an exception of an unknown type");
-  }
 }
 
 }  // namespace lockstep::raft::detail
 
-#include "lockstep/raft/detail/node/checks.hpp"
 #include "lockstep/raft/detail/node/stored.hpp"

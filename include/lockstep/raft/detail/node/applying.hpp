@@ -11,44 +11,52 @@ namespace lockstep::raft::detail {
 
 template <environment Env>
 awaitable<void> node_applier<Env>::run() {
-  seek(applied_.index + 1);
+  seek(applied().index + 1);
   while (!node_.stopped()) {
-    if (node_.checks().must_judge()) judge();
-    if (is_unconfirmed_ && applied_.index <= limit_) confirm_stored();
+    state_.judge();
+    if (is_unconfirmed_ && applied().index <= limit_) confirm_stored();
     if (node_.must_store_group()) {
       co_await node_.store_group();
-    } else if (applied_.index < limit_ && thread_->is_pausing()) {
+    } else if (applied().index < limit_ && thread_->is_pausing()) {
       (void)co_await thread_->wait_for_turn();
-    } else if (applied_.index < limit_ && !is_torn_ && !is_held_) {
+    } else if (applied().index < limit_ && !state_.is_torn() && !state_.is_held()) {
       time_slice slice(node_.env());
       apply_batch(slice);
       if (is_on_disk_) commit_if_due();
       const time_point now = node_.env().now();
-      idle_at_ = saturating_add(now, node_.check_period());
+      (void)state_.end_batch(now);
       if (node_.leads()) node_.health().on_commit(limit_, now);
-      node_.health().on_applied(applied_.index, now);
-      node_.note_commit(applied_);
+      node_.health().on_applied(applied().index, now);
+      node_.note_commit(applied());
       node_.notify_changed();
-      node_.callers().wake_up_to(applied_.index);
-      node_.intake().on_applied(applied_.index);
+      node_.callers().wake_up_to(applied().index);
+      node_.intake().on_applied(applied().index);
       const duration spent = slice.spent();
       if (spent >= node_.options().core.heartbeat_interval) thread_->note_absence(spent);
       if (thread_->spend(spent)) co_await thread_->pause(slice);
       co_await asio::post(node_.env().get_executor(), use_awaitable);  // a long backlog must not delay heartbeats
     } else {
-      check_while_idle();
+      look_while_idle();
       note_idle_time();
-      (void)co_await node_.wait_for_change(idle_at_);  // woken by the step that commits a record
+      (void)co_await node_.wait_for_change(state_.idle_at());  // woken by the step that commits a record
     }
   }
+}
+
+template <environment Env>
+void node_applier<Env>::look_while_idle() {
+  if (is_unconfirmed_) return;
+  const bool has_rested = is_on_disk_ && node_.env().now() >= state_.idle_at();
+  if (has_rested && is_usable() && committed_ != applied().index) commit();
+  state_.look();
 }
 
 // Without this, a restart of the whole group would set log time back to its last command.
 template <environment Env>
 void node_applier<Env>::note_idle_time() {
   constexpr std::uint64_t period_ns = 1'000'000'000;
-  if (applied_.index != node_.log().last().index || !is_usable()) return;
-  if (node_.own_clock().time_ns >= node_.storage().commits().log_time() + period_ns) node_.note_commit(applied_);
+  if (applied().index != node_.log().last().index || !is_usable()) return;
+  if (node_.own_clock().time_ns >= node_.storage().commits().log_time() + period_ns) node_.note_commit(applied());
 }
 
 template <environment Env>
@@ -56,18 +64,14 @@ void node_applier<Env>::apply_batch(const time_slice<Env>& slice) {
   const record_batch batch = node_.log().read_unverified(place_, std::size_t{64} << 10);
   const index_t last_from_disk = place_.reader ? batch.last() : node_.storage().last_at_open();
   const index_t verify_up_to = node_.options().witness ? 0 : last_from_disk;
-  lockstep::detail::record_verifier verifier(batch, applied_, verify_up_to);
+  lockstep::detail::record_verifier verifier(batch, applied(), verify_up_to);
   for (const record each : batch) {
     if (each.index > limit_) return unread(each, batch);
     if (each.index != batch.first() && slice.is_over()) return unread(each, batch);
     verifier.verify(each, node_.log().directory());
     const bool is_command = each.kind == data_record && !node_.options().witness;
     const std::optional<std::uint64_t> time_ns = is_command ? timestamp_of(each.payload) : std::nullopt;
-    if (time_ns && node_.checks().ends_period(*time_ns)) {
-      make_checkpoint();
-      node_.checks().end_period();
-      if (is_held_) return seek(each.index);
-    }
+    if (time_ns && !state_.may_apply(*time_ns)) return seek(each.index);
     apply(each, time_ns);
   }
 }
@@ -78,7 +82,7 @@ void node_applier<Env>::unread(const record& next, const record_batch& in) noexc
   const std::byte* const begin = next.payload.data() - log_format::record_header_bytes;
   place_.offset -= static_cast<std::size_t>(in.bytes().data() + in.bytes().size() - begin);
   place_.next = next.index;
-  place_.chain = applied_.chain;
+  place_.chain = applied().chain;
 }
 
 template <environment Env>
@@ -104,22 +108,13 @@ void node_applier<Env>::apply(const record& next, std::optional<std::uint64_t> t
     command.at = next.position();
     command.time_ns = *time_ns;
     command.payload = next.payload.subspan(timestamp_bytes);
-    const crash_note applying(next.index);
-    try {
-      const any_machine::fingerprint made = machine_->apply(command, result_);
-      node_.checks().add_result(next.index, *time_ns, made.format, made.of_result);
-    } catch (...) {
-      is_torn_ = true;  // the state may be half changed, and must reach no reader and no snapshot
-      fail_at(next.index);
-    }
-    has_state_ = true;
+    state_.apply(command, result_);
   } else if (next.kind == config_record) {
     if (auto config = decode_configuration(next.payload)) apply_members(std::move(*config));
   }
-  applied_ = next.position();
   applied_bytes_ += next.payload.size();
-  machine_->on_applied(next.index);
-  proposals_.complete(applied_, result_.view());
+  state_.pass(next.position());
+  proposals_.complete(applied(), result_.view());
 }
 
 }  // namespace lockstep::raft::detail

@@ -70,7 +70,8 @@ template <environment Env>
 auto basic_node_base<Env>::open_snapshot(std::uint64_t& time_ns)
     -> awaitable<std::unique_ptr<typename store_type::reader>> {
   const gate::holder inside(node_.driver().callers());
-  co_await applier_.compare_if_idle();
+  // The others need as long for their hashes as this node does. After that, a missing report is silence.
+  co_await applier_.state().compare_if_idle(node_.options().core.election_timeout / 2);
   const index_t wanted = applied();
   snapshots_.check_newest(wanted);
   while (!node_.stopped() && !snapshots_.prepare_sending(wanted)) {
@@ -81,9 +82,7 @@ auto basic_node_base<Env>::open_snapshot(std::uint64_t& time_ns)
     (void)co_await node_.wait_for_change();
   }
   if (node_.stopped()) throw system_error(errc::closed, "this node is stopping");
-  if (const detail::divergence& found = node_.checks().found(); found.is >= detail::divergence::whose::undecided) {
-    throw system_error(errc::diverged, found.text);
-  }
+  if (applier_.state().is_disputed()) throw system_error(errc::diverged, applier_.state().difference());
   time_ns = node_.own_clock().time_ns;
   auto file = node_.storage().snapshots().read(snapshot_index());
   snapshots_.release_whole();
@@ -92,30 +91,16 @@ auto basic_node_base<Env>::open_snapshot(std::uint64_t& time_ns)
 
 template <environment Env>
 auto basic_node_base<Env>::reopen_snapshot(const snapshot_id& id) -> std::unique_ptr<typename store_type::reader> {
-  if (node_.stopped() || node_.checks().found().is >= detail::divergence::whose::undecided) return nullptr;
+  if (node_.stopped() || applier_.state().is_disputed()) return nullptr;
   const std::optional<snapshot_info> newest = node_.storage().snapshots().newest();
   return newest && newest->id == id ? node_.storage().snapshots().read(id.at.index) : nullptr;
 }
 
 template <environment Env>
 awaitable<error_code> basic_node_base<Env>::check_state(duration limit) {
-  if (!node_.compares()) co_return node_.options().witness ? errc::witness : errc::wrong_node;
+  if (!applier_.state().compares()) co_return node_.options().witness ? errc::witness : errc::wrong_node;
   const gate::holder inside(node_.driver().callers());
-  const time_point until = node_.deadline_after(limit);
-  const index_t wanted = applied();
-  applier_.ask_for_states();
-  const auto differs = [this] { return node_.checks().found().is != detail::divergence::whose::none; };
-  const asio::cancellation_state caller = co_await this_coro::cancellation_state;
-  const auto is_abandoned = [&caller] { return caller.cancelled() != asio::cancellation_type::none; };
-  while (!differs() && node_.checks().equal_at() < wanted && !node_.expired(until) && !is_abandoned()) {
-    if (!node_.checks().is_asking()) applier_.ask_for_states();  // another call has ended
-    (void)co_await node_.wait_for_change(until);
-  }
-  node_.checks().stop_asking();
-  node_.notify_changed();
-  if (is_abandoned()) throw system_error(asio::error::operation_aborted, "check_state");
-  if (differs()) co_return errc::diverged;
-  co_return node_.checks().equal_at() >= wanted ? error_code() : node_.expired(until);
+  co_return co_await applier_.state().check_state(node_.deadline_after(limit));
 }
 
 // --- leadership
@@ -163,20 +148,42 @@ awaitable<error_code> basic_node_base<Env>::hand_over(duration limit) {
   co_return node_.stopped() ? errc::closed : error_code();
 }
 
-// Cycles through the connected voters that can lead, the most up-to-date first. Returns 0 if there is none.
+// Cycles through the connected voters that can lead and that clients can use, the most up-to-date first. Returns 0 if
+// there is none.
 template <environment Env>
 node_id basic_node_base<Env>::successor(std::size_t attempt) const {
   const configuration& members = core().members();
   std::vector<std::pair<index_t, node_id>> eligible;
   members.voters.for_each([&](node_id id) {
     const progress* const known = core().progress_of(id);
+    if (node_.facts().has(id, detail::trait::is_unusable)) return;
     if (known && connected(id) && !members.witnesses.contains(id)) eligible.emplace_back(known->match(), id);
   });
   lockstep::detail::sort_compactly(eligible, std::greater<>());
   return eligible.empty() ? 0 : eligible[attempt % eligible.size()].second;
 }
 
+// The members' open connections outlast the certificate, so they would keep a leader to which no client can connect.
+template <environment Env>
+awaitable<void> basic_node_base<Env>::mind_certificate() {
+  for (std::size_t attempt = 0; !node_.stopped();) {
+    const bool has_expired = !certificate_trouble(node_.env()).empty();
+    if (node_.facts().set(detail::trait::is_unusable, has_expired)) node_.notify_changed();
+    const node_id next = has_expired && node_.leads() ? successor(attempt++) : 0;
+    if (next != 0 && links_.hears(next)) (void)co_await transfer(next);
+    const duration for_transfer = next == 0 ? duration(0) : 2 * node_.options().core.election_timeout;
+    co_await sleep_for(node_.env(), std::max(for_transfer, lockstep::detail::until_certificate_check(node_.env())));
+  }
+}
+
 // --- state
+
+template <environment Env>
+log_role basic_node_base<Env>::role() const {
+  const bool leads = node_.leads();
+  const bool has_state = applier_.is_usable() && !node_.stopped() && !node_.options().witness;
+  return {core().term(), core().term(), leads ? core().term() : 0, leads && !node_.stopped(), has_state};
+}
 
 template <environment Env>
 awaitable<error_code> basic_node_base<Env>::changed(time_point deadline) {
@@ -193,10 +200,9 @@ node_status basic_node_base<Env>::status() const {
   made.cluster = node_.options().cluster;
   made.group = node_.group();
   made.is_new = node_.storage().hard().is_new();
-  made.divergence = node_.checks().found().text;
-  made.equal_at = node_.checks().equal_at();
-  made.trouble =
-      node_.checks().found().is >= detail::divergence::whose::undecided ? made.divergence : node_.health().trouble();
+  made.divergence = applier_.state().difference();
+  made.equal_at = applier_.state().equal_at();
+  made.trouble = applier_.state().is_disputed() ? made.divergence : node_.health().trouble();
   const bool has_stalled_disk = made.trouble.empty() && node_.is_stalled();
   if (has_stalled_disk) made.trouble = lockstep::detail::stalled_disk_text;
   made.witness = node_.options().witness;

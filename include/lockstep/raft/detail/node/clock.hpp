@@ -1,8 +1,8 @@
 // The names of state/detail/log_clock.hpp for a Raft node. There, raft::log_clock would hide the first.
 #pragma once
 
-#include "lockstep/state/detail/divergence.hpp"
 #include "lockstep/state/detail/log_clock.hpp"
+#include "lockstep/state/detail/peer_facts.hpp"
 
 namespace lockstep::raft::detail {
 

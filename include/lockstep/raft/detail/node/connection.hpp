@@ -1,10 +1,12 @@
 // node_connection: one open connection with another Raft node. Queues the messages that the channel cannot take at
-// once, and announces this node's group (state/group_id.hpp) and its report (divergence.hpp) before any message.
+// once, and announces this node's group (state/group_id.hpp) and its facts (peer_facts.hpp) before any message.
 #pragma once
 
+#include "lockstep/base/values.hpp"
 #include "lockstep/frame/any_channel.hpp"
 #include "lockstep/raft/codec.hpp"
 #include "lockstep/raft/detail/node/context.hpp"
+#include "lockstep/state/detail/member_report.hpp"
 
 #include <array>
 #include <deque>
@@ -34,7 +36,7 @@ class node_connection {
   // --- group notices
 
   [[nodiscard]] bool must_announce_group() const {
-    return (announced_ != node_.group() || reported_ != node_.checks().serial()) && understands_notices();
+    return (announced_ != node_.group() || reported_ != node_.facts().own().serial) && understands_notices();
   }
   /// Announces the group if necessary. @return false if the channel has no room.
   bool try_announce_group();
@@ -71,7 +73,7 @@ class node_connection {
   [[nodiscard]] byte_buffer notice_with_report() const {
     byte_buffer bytes;
     bytes.append(new_notice().encode().view());
-    bytes.append(node_.checks().encode_report(node_.own_clock()).view());
+    write_value(bytes, report_of(node_.facts().own(), node_.own_clock()));
     return bytes;
   }
 
@@ -120,14 +122,14 @@ bool node_connection<Env>::try_announce_group() {
   if (!must_announce_group()) return true;
   if (!channel_.try_send(group_notice::kind, notice_with_report().view())) return false;
   announced_ = node_.group();
-  reported_ = node_.checks().serial();
+  reported_ = node_.facts().own().serial;
   return true;
 }
 
 template <environment Env>
 awaitable<void> node_connection<Env>::announce_group() {
   announced_ = node_.group();
-  reported_ = node_.checks().serial();
+  reported_ = node_.facts().own().serial;
   const byte_buffer notice = notice_with_report();
   co_await channel_.send(group_notice::kind, notice.view());
 }

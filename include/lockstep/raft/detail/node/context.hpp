@@ -6,11 +6,11 @@
 #include "lockstep/driver/driver.hpp"
 #include "lockstep/flow/detail/leader_intake.hpp"
 #include "lockstep/raft/core.hpp"
-#include "lockstep/raft/detail/markers.hpp"
 #include "lockstep/raft/detail/node/callers.hpp"
 #include "lockstep/raft/detail/node/health.hpp"
 #include "lockstep/raft/detail/node/storage.hpp"
-#include "lockstep/state/detail/divergence.hpp"
+#include "lockstep/state/detail/markers.hpp"
+#include "lockstep/state/detail/peer_facts.hpp"
 
 #include <functional>
 #include <optional>
@@ -76,8 +76,8 @@ class node_context {
   [[nodiscard]] node_markers<Env>& markers() noexcept { return markers_; }
   [[nodiscard]] const node_markers<Env>& markers() const noexcept { return markers_; }
   [[nodiscard]] log_clock<Env>& clock() noexcept { return clock_; }
-  [[nodiscard]] divergence_check& checks() noexcept { return checks_; }
-  [[nodiscard]] const divergence_check& checks() const noexcept { return checks_; }
+  [[nodiscard]] peer_facts& facts() noexcept { return facts_; }
+  [[nodiscard]] const peer_facts& facts() const noexcept { return facts_; }
   [[nodiscard]] node_health& health() noexcept { return health_; }
   [[nodiscard]] const node_health& health() const noexcept { return health_; }
   [[nodiscard]] waiting_callers<Env>& callers() noexcept { return callers_; }
@@ -105,8 +105,6 @@ class node_context {
   [[nodiscard]] bool members_are_committed() const noexcept { return core_->members_index() <= core_->commit(); }
   [[nodiscard]] bool stopped() const noexcept { return driver_.stopped(); }
   [[nodiscard]] instant now() const { return driver_.now(); }
-  [[nodiscard]] bool compares() const noexcept { return options_.checks.period > duration(0) && !options_.witness; }
-  [[nodiscard]] duration check_period() const noexcept { return compares() ? options_.checks.period : duration::max(); }
   [[nodiscard]] bool log_waits() const noexcept { return log().acked().index < log().last().index; }
   [[nodiscard]] bool is_stalled() const { return health_.is_stalled(log_waits(), env_.now()); }
 
@@ -198,7 +196,7 @@ class node_context {
   node_markers<Env> markers_;
   log_clock<Env> clock_;
   std::optional<core_type> core_;  // set by start_core()
-  divergence_check checks_;
+  peer_facts facts_;
   node_health health_;
   waiting_callers<Env> callers_;
   lockstep::detail::leader_intake<Env> intake_;
@@ -215,12 +213,11 @@ node_context<Env>::node_context(Env& on, node_options given, lockstep::detail::c
       storage_(on, options_),
       markers_(on, options_.directory),
       clock_(on, options_.log_time_follows_calendar),
-      checks_(options_.core.id, static_cast<std::uint64_t>(check_period().count())),
       health_(options_.core),
       callers_(on, [this] { wake_callers(); }),
       intake_(on) {
-  checks_.set_ability(ability::supplies_records, true);
-  checks_.set_ability(ability::has_full_priority, options_.core.priority >= 100);
+  facts_.set(trait::supplies_records, true);
+  facts_.set(trait::has_full_priority, options_.core.priority >= 100);
 }
 
 template <environment Env>

@@ -28,8 +28,7 @@ template <environment Env>
 awaitable<void> basic_node_base<Env>::open_directory() {
   detail::node_storage<Env>& files = node_.storage();
   co_await files.open_identity();
-  node_.markers().load();
-  if (node_.markers().has(detail::marker::diverged)) throw state_diverged(node_.markers().divergence_verdict());
+  node_.markers().load_for_start();
   std::exception_ptr failure;
   try {
     co_await lockstep::detail::close_on_failure(load(), files.close_log());
@@ -83,6 +82,7 @@ awaitable<void> basic_node_base<Env>::run() {
   driver.spawn(publish_moves());
   if (!listed_elsewhere().empty()) driver.spawn(follow_listed_moves());
   admission_.start();
+  if (lockstep::detail::has_certificate(node_.env())) driver.spawn(mind_certificate());
   if (node_.markers().has(detail::marker::promoting)) driver.spawn(promote_founders());
   if (node_.storage().may_mend()) driver.spawn(repair_.mend());
   if (node_.options().scrub_pause > duration(0)) driver.spawn(repair_.scrub());
@@ -142,7 +142,7 @@ template <environment Env>
 awaitable<void> basic_node_base<Env>::release() {
   co_await links_.close();
   co_await node_.callers().deadlines().join();
-  if (node_.markers().has(detail::marker::diverged)) (void)co_await node_.markers().sync();
+  co_await node_.markers().keep_verdict();
   co_await log().close();
 }
 

@@ -164,6 +164,7 @@ class node_links {
   // node/other_frames.hpp
   void after_message(remote& peer, connection& via, const message& in, const step_result& result);
   awaitable<void> on_snapshot_frame(remote& peer, connection& via, const frame_view& frame);
+  void take_report(node_id from, bytes_view bytes);
   void on_group_notice(remote& peer, connection& via, const frame_view& frame);
   bool is_intact(const record_batch& records, const position& before);
   void on_damaged(index_t index, const std::exception_ptr& failure);
@@ -296,7 +297,7 @@ awaitable<void> node_links<Env>::run_connection(remote& peer, any_channel& over,
   }
   if (via->refused()) failure = via->refused();
   all.erase(via);
-  if (all.empty()) node_.checks().forget(peer.id);
+  if (all.empty()) node_.facts().forget(peer.id);
   if (fetching_ && fetching_->from == peer.id) fetching_->is_sent = false;  // it may be lost
   report_disconnect(peer.id);
   primary_changed_.notify_all();
@@ -353,7 +354,8 @@ member_status node_links<Env>::status_of(node_id id, index_t last) const {
   made.votes = members.voters.contains(id);
   made.connected = connected(id);
   made.catches_up = catches_up(id);
-  made.has_full_priority = node_.checks().has_ability(id, ability::has_full_priority);
+  made.has_full_priority =
+      node_.facts().has(id, trait::has_full_priority) && !node_.facts().has(id, trait::is_unusable);
   if (const auto where = members.addresses.find(id); where != members.addresses.end()) made.address = where->second;
   if (const auto peer = remotes_.find(id); peer != remotes_.end()) {
     if (peer->second.last_message) made.silent_for = node_.env().now() - *peer->second.last_message;

@@ -89,6 +89,16 @@ awaitable<void> node_links<Env>::on_snapshot_frame(remote& peer, connection& via
 }
 
 template <environment Env>
+void node_links<Env>::take_report(node_id from, bytes_view bytes) {
+  const std::optional<member_report> report = read_value<member_report>(bytes);
+  if (!report) throw system_error(errc::malformed, "the report of node " + std::to_string(from));
+  member_facts facts = facts_in(*report, node_.facts().own().room.margin);
+  node_.clock().offer(from, facts.clock.last, facts.clock.time_ns);
+  node_.clock().take_offers(node_.log(), node_.log().last());
+  node_.facts().take(from, std::move(facts));
+}
+
+template <environment Env>
 void node_links<Env>::on_group_notice(remote& peer, connection& via, const frame_view& frame) {
   const std::string sender = "node " + std::to_string(peer.id);
   const auto notice = group_notice::decode(frame);
@@ -101,13 +111,9 @@ void node_links<Env>::on_group_notice(remote& peer, connection& via, const frame
   via.on_notice(*notice);
   if (via.refused()) return;
   if (!via.is_foreign()) {
-    const bool is_sound = notice->why.empty() || node_.checks().take_report(peer.id, as_bytes(notice->why));
-    if (!is_sound) throw system_error(errc::malformed, "the report of " + sender);
-    peer.catches_up = node_.checks().has_ability(peer.id, ability::catches_up);
+    if (!notice->why.empty()) take_report(peer.id, as_bytes(notice->why));
+    peer.catches_up = node_.facts().has(peer.id, trait::catches_up);
     if (!peer.catches_up) peer.refusal.clear();
-    const detail::clock_reading theirs = node_.checks().clock_of(peer.id);
-    node_.clock().offer(peer.id, theirs.last, theirs.time_ns);
-    node_.clock().take_offers(node_.log());
     admission_.on_notice(*notice);
     return node_.notify_changed();
   }
@@ -155,7 +161,7 @@ bool node_links<Env>::may_ship(remote& peer, connection& via) {
   if (node_.needed_features().empty() || node_.core().members().witnesses.contains(peer.id)) return true;
   const std::optional<bool> reports = via.peer_reports();
   if (!reports) return false;
-  const std::string* const announced = node_.checks().announcement_of(peer.id);  // null for a bare node
+  const std::string* const announced = node_.facts().announcement_of(peer.id);  // null for a bare node
   if (*reports && (!announced || announced->starts_with(node_.needed_features()))) return true;
   refuse(peer, via, errc::wrong_version,
          "node " + std::to_string(peer.id) + " runs lockstep " + (*reports ? "0.3.0" : "0.2.0 or older") +

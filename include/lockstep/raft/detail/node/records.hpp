@@ -28,7 +28,7 @@ template <environment Env>
 id_set node_links<Env>::sources() const {
   id_set able;
   for (const auto& [id, peer] : remotes_) {
-    if (connected(id) && node_.checks().has_ability(id, ability::supplies_records)) able.insert(id);
+    if (connected(id) && node_.facts().has(id, trait::supplies_records)) able.insert(id);
   }
   return able;
 }

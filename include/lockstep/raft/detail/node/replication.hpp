@@ -85,6 +85,30 @@ awaitable<std::size_t> basic_node_base<Env>::propose_many_for(detail::called_by 
 }
 
 template <environment Env>
+std::size_t basic_node_base<Env>::append(std::span<const bytes_view> commands, std::vector<position>& appended) {
+  appended.clear();
+  typename log_type::read_place place;
+  place.next = log().last().index + 1;
+  const std::size_t taken = node_.driver().ready() ? step_proposals(commands) : 0;
+  while (appended.size() < taken) {
+    for (const record each : log().read_unverified(place, SIZE_MAX, visibility::staged))
+      appended.push_back(each.position());
+  }
+  return taken;
+}
+
+template <environment Env>
+awaitable<bool> basic_node_base<Env>::confirm(position last, time_point deadline) {
+  const gate::holder inside(node_.driver().callers());
+  if (applied() >= last.index) co_return log().position_at(last.index) == last;
+  const time_point now = node_.env().now();
+  outcome result;
+  detail::pending_proposals::proposal pending(applier_.proposals(), inside, last, result);
+  while (!pending.done() && !has_expired(now, deadline)) co_await applier_.wait_for(last.index, deadline);
+  co_return pending.done() && result.ok();
+}
+
+template <environment Env>
 bool basic_node_base<Env>::must_wait_to_append(bytes_view command) const {
   return !node_.stopped() && (node_.driver().busy() || (node_.leads() && check_room(command)));
 }
@@ -157,7 +181,7 @@ void basic_node_base<Env>::perform(const effects& decided) {
   stop_if_broken(decided);
   applier_.release_reads(decided.reads);
   applier_.apply_up_to(decided.apply);
-  append(decided, result);
+  stage(decided, result);
   if (!decided.append.empty()) follow_time(decided.append);
   result.performed = true;
   result.offer_accepted = decided.offer_accepted;
@@ -173,7 +197,7 @@ void basic_node_base<Env>::perform(const effects& decided) {
 
 // Stages the records. The log makes them durable in the background.
 template <environment Env>
-void basic_node_base<Env>::append(const effects& decided, detail::step_result& result) {
+void basic_node_base<Env>::stage(const effects& decided, detail::step_result& result) {
   if (decided.append.empty() && decided.append_own.empty()) return;
   if (!node_.log_waits()) node_.health().log_moved(node_.env().now());
   try {

@@ -49,12 +49,9 @@ class node_snapshots {
     if (next > newest_index_ || node_.options().snapshot_after_bytes == 0) return false;
     return next <= first_command || (next <= upgraded_by_ && node_.core().members().learners.contains(follower));
   }
-  /// The group's last upgrade is at this record or before it. A state on disk may have applied it before a restart,
-  /// and does not tell whether a snapshot has followed.
-  void note_upgrade(index_t by) {
-    upgraded_by_ = by;
-    if (applier_.is_on_disk()) require(by);
-  }
+  /// A later release must replay neither an upgrade of a service nor the records before it. Call it after each change.
+  /// @param upgrade  the record of an upgrade that was just applied, or 0. @param version  that the state has now.
+  void seal_upgrade(index_t upgrade, unsigned version);
 
   [[nodiscard]] node_space<Env>& space() noexcept { return space_; }
   [[nodiscard]] const node_space<Env>& space() const noexcept { return space_; }
@@ -152,11 +149,28 @@ class node_snapshots {
   bool is_damaged_ = false;
   std::optional<content> wanted_;  // makes a snapshot due
   time_point lacks_space_until_{};
-  index_t upgraded_by_ = 0;
+  index_t upgraded_by_ = 0;  // the group's last upgrade is at this record or before it
+  unsigned sealed_version_ = 0;
   std::string refusal_;
   time_point refused_until_{};
   gate& machine_lock_;
 };
+
+template <environment Env>
+void node_snapshots<Env>::seal_upgrade(index_t upgrade, unsigned version) {
+  if (node_.options().snapshot_after_bytes == 0) return;
+  if (upgrade != 0) require(upgrade);
+  // A snapshot that is being restored has set the version, but not yet the position.
+  const bool has_state = applier_.is_usable() && !node_.stopped() && !node_.options().witness;
+  if (has_state && std::exchange(sealed_version_, version) != version) {
+    upgraded_by_ = applier_.applied().index;
+    // A state on disk may have applied the upgrade before a restart, and does not tell whether a snapshot has followed.
+    if (applier_.is_on_disk()) require(upgraded_by_);
+  }
+  if (version == 0 || newest_index_ == 0 || node_.markers().has(marker::upgraded)) return;
+  node_.markers().set_at_once(marker::upgraded, "This node does not replay its log without a snapshot.");
+  node_.notify_changed();
+}
 
 // --- damage
 
@@ -193,22 +207,9 @@ void node_snapshots<Env>::renew() {
 
 template <environment Env>
 struct node_snapshots<Env>::file_sink final : snapshot_sink {
-  file_sink(node_snapshots& of, typename store_type::writer& to) : file(to), space(of.space_), pace(of.node_.env()) {}
-  awaitable<void> write(bytes_view bytes) override {
-    space.before_snapshot_write(bytes.size());
-    return pace.is_due_after(bytes.size()) ? write_and_yield(bytes) : file.write(bytes);
-  }
-  awaitable<void> write_and_yield(bytes_view bytes) {
-    while (!bytes.empty()) {
-      const bytes_view piece = bytes.first(std::min(bytes.size(), 2 * lockstep::detail::state_bytes_per_turn));
-      co_await file.write(piece);
-      co_await pace.yield();
-      bytes = bytes.subspan(piece.size());
-    }
-  }
+  explicit file_sink(typename store_type::writer& to) : file(to) {}
+  awaitable<void> write(bytes_view bytes) override { return file.write(bytes); }
   typename store_type::writer& file;
-  node_space<Env>& space;
-  lockstep::detail::stream_pace<Env> pace;
 };
 
 template <environment Env>
@@ -296,12 +297,13 @@ awaitable<void> node_snapshots<Env>::take() {
   {
     const auto writer =
         store().begin(at, applier_.members(), node_.core().group_is_certain() ? node_.core().group() : 0);
-    file_sink to(*this, *writer);
+    file_sink to(*writer);
     if (!is_whole) {
       co_await applier_.store();
+      space_.before_snapshot_write(snapshot_format::placeholder.size());
       co_await to.write(as_bytes(snapshot_format::placeholder));
     } else if (!node_.options().witness) {
-      co_await applier_.save(to);
+      co_await applier_.state().save(to, &space_);
     }
     // open() takes a log that ends before the snapshot for an interrupted installation. With the watermark synced,
     // a damaged log cannot look like that.
@@ -312,7 +314,6 @@ awaitable<void> node_snapshots<Env>::take() {
     space_.after_snapshot_writes();
     newest_bytes_ = written.state_bytes;
     has_whole_state_ = is_whole;
-    if (is_whole) applier_.note_state_bytes(written.state_bytes);
     if (is_whole && wanted_ == content::whole) wanted_.reset();
   }
   is_damaged_ = false;

@@ -4,6 +4,7 @@
 
 #include "lockstep/raft/detail/node/laggards.hpp"
 #include "lockstep/state/detail/disk_reserve.hpp"
+#include "lockstep/state/detail/member_report.hpp"
 
 #include <algorithm>
 #include <optional>
@@ -47,7 +48,7 @@ class node_space : public lockstep::detail::disk_reserve<Env> {
   // --- the leader's commands, by the size of their records
 
   [[nodiscard]] bool fits(std::size_t bytes) const {
-    return (!is_short() && !node_.checks().is_another_short()) ||
+    return (!is_short() && !node_.facts().is_another_short()) ||
            judge(static_cast<std::int64_t>(bytes)) == verdict::fits;
   }
   /// Waits while room is being made, or while this node hands over to a member that has some.
@@ -57,9 +58,9 @@ class node_space : public lockstep::detail::disk_reserve<Env> {
 
  private:
   using verdict = typename reserve::verdict;
-  using reserve::can_make_room, reserve::margin, reserve::period, reserve::spare_after;
+  using reserve::margin, reserve::period, reserve::spare_after;
 
-  [[nodiscard]] room_report own_room() const;
+  [[nodiscard]] disk_room reported_room() const;
   [[nodiscard]] verdict judge(std::int64_t bytes) const;
   template <class Test>
   [[nodiscard]] bool is_quorum(Test counts) const {
@@ -84,18 +85,16 @@ void node_space<Env>::measure() {
   if (node_.stopped()) return;
   this->measure_disk(node_.log());
   if (this->has_allowance() && node_.leads() && fits(reserve::small_bytes)) this->renew_allowance();
-  if (node_.checks().set_room(own_room())) node_.notify_changed();
+  if (node_.facts().set_room(reported_room())) node_.notify_changed();
   if (is_short() && !std::exchange(is_watching_, true)) node_.driver().spawn(watch());
 }
 
 template <environment Env>
-room_report node_space<Env>::own_room() const {
-  room_report own;
-  if (!is_short()) return own;
-  const std::int64_t possible = this->possible_slack();
-  own.level = static_cast<int>(std::clamp<std::int64_t>(possible / (margin() / 2), 0, room_report::ample));
-  own.is_making_more = must_make_room() && spare_after(0) < margin() && !node_.is_stalled();
-  return own;
+disk_room node_space<Env>::reported_room() const {
+  if (!is_short()) return room_at_level(ample_room_level, false, margin());
+  const std::int64_t level = std::clamp<std::int64_t>(this->possible_slack() / (margin() / 2), 0, ample_room_level);
+  const bool is_making_more = must_make_room() && spare_after(0) < margin() && !node_.is_stalled();
+  return room_at_level(static_cast<int>(level), is_making_more, margin());
 }
 
 // No step tells an idle node that there is room again.
@@ -116,25 +115,16 @@ awaitable<void> node_space<Env>::watch() {
 template <environment Env>
 auto node_space<Env>::judge(std::int64_t bytes) const -> verdict {
   if (!node_.leads()) return verdict::fits;  // the core refuses it
-  if (spare_after(bytes) < 0) {
-    constexpr std::size_t most_attempts = 3;
-    return can_make_room() || (hand_overs_ < most_attempts && !successors().empty()) ? verdict::later : verdict::full;
-  }
-  const auto room_of = [this](node_id id) { return node_.checks().room_of(id); };
-  const auto is_there = [this](node_id id) { return id == node_.id() || hears_(id); };
-  const auto has_room = [&](node_id id) {
-    const int level = room_of(id).level;
-    return is_there(id) && (level == room_report::ample || (level - 1) * (margin() / 2) >= 2 * bytes);
-  };
-  if (!is_quorum(is_there)) return verdict::fits;
-  if (is_quorum([&](node_id id) { return has_room(id) && !room_of(id).is_making_more; }) && !is_short())
-    return verdict::fits;
-  // Where all disks are short, a follower that is overrun during its snapshot could never free its own.
-  bool is_one_busy = false;
-  node_.core().members().voters.for_each(
-      [&](node_id id) { is_one_busy = is_one_busy || (room_of(id).is_making_more && hears_(id)); });
-  if (is_one_busy) return verdict::later;
-  return is_quorum(has_room) ? verdict::fits : verdict::full;
+  const room_need need{bytes};
+  group_disks disks{node_.id(), this->own_disk(), is_short(), {}, {}};
+  constexpr std::size_t most_attempts = 3;
+  if (judge_disk(disks.own, need) == verdict::full && hand_overs_ < most_attempts && !successors().empty())
+    return verdict::later;
+  node_.core().members().voters.for_each([&](node_id id) {
+    if (id != node_.id() && hears_(id)) disks.others.emplace(id, node_.facts().room_of(id));
+  });
+  disks.suffice = [this](const id_set& some) { return is_quorum([&some](node_id id) { return some.contains(id); }); };
+  return judge_room(disks, need);
 }
 
 template <environment Env>
@@ -165,12 +155,13 @@ error_code node_space<Env>::admit(std::size_t bytes, record_use use) {
 // Empty unless a quorum has clearly more room. Equal disks fill together, and an election would not help.
 template <environment Env>
 std::vector<node_id> node_space<Env>::successors() const {
-  const int least = std::min(std::max(own_room().level, 1) + 3, room_report::ample);
+  const int own_level = level_of(reported_room());
+  const int least = std::min(std::max(own_level, 1) + 3, ample_room_level);
   const auto has_more = [&](node_id id) {
-    return id != node_.id() && hears_(id) && node_.checks().room_of(id).level >= least;
+    return id != node_.id() && hears_(id) && level_of(node_.facts().room_of(id)) >= least;
   };
   std::vector<node_id> able;
-  if (own_room().level == room_report::ample || !is_quorum(has_more)) return able;
+  if (own_level == ample_room_level || !is_quorum(has_more)) return able;
   const configuration& members = node_.core().members();
   members.voters.for_each([&](node_id id) {
     if (has_more(id) && !members.witnesses.contains(id)) able.push_back(id);

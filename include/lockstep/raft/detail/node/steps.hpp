@@ -59,7 +59,7 @@ void basic_node_base<Env>::follow_time(const record_batch& records) {
     if (each.kind == data_record && each.index <= accepted) last_command = each;
   }
   if (last_command) node_.clock().follow(last_command->index, detail::timestamp_of(last_command->payload).value_or(0));
-  node_.clock().take_offers(log());
+  node_.clock().take_offers(log(), log().last());
 }
 
 // --- persisting

@@ -16,30 +16,30 @@ void node_applier<Env>::commit() {
   mark_.clear();
   field_writer(mark_)
       .number(mark_magic)
-      .at(applied_)
+      .at(applied())
       .number(node_.storage().hard().identity().group)
-      .number(state_bytes_);
+      .number(state_.state_bytes());
   encode_configuration(mark_, members_);
-  mark_bytes_ = machine_->commit(as_text(mark_.view()));
-  committed_ = applied_.index;
+  mark_bytes_ = state_.machine().commit(as_text(mark_.view()));
+  committed_ = applied().index;
 }
 
 // Thousands of sessions make the mark large. Batches are then joined, so that it costs a record at most 1 KiB.
 template <environment Env>
 void node_applier<Env>::commit_if_due() {
   constexpr std::size_t free_kib = 64;
-  if (applied_.index != committed_ && (mark_bytes_ >> 10) <= free_kib + applied_.index - committed_) commit();
+  if (applied().index != committed_ && (mark_bytes_ >> 10) <= free_kib + applied().index - committed_) commit();
 }
 
 template <environment Env>
 awaitable<void> node_applier<Env>::store() {
-  if (committed_ != applied_.index) commit();
-  return machine_->sync();
+  if (committed_ != applied().index) commit();
+  return state_.machine().sync();
 }
 
 template <environment Env>
 bool node_applier<Env>::resume(const std::optional<snapshot_info>& newest) {
-  const std::optional<std::string> mark = node_.options().witness ? std::nullopt : machine_->stored();
+  const std::optional<std::string> mark = node_.options().witness ? std::nullopt : state_.machine().stored();
   is_on_disk_ = mark.has_value();
   if (!mark || mark->empty()) return false;
   field_reader from(as_bytes(*mark));
@@ -50,13 +50,11 @@ bool node_applier<Env>::resume(const std::optional<snapshot_info>& newest) {
   std::optional<configuration> members = decode_configuration(from.rest());
   if (!is_mark || !members) throw system_error(errc::malformed, "stored() has not returned what commit() was given");
   if (newest && at.index < newest->id.at.index) return false;
-  applied_ = at;
+  state_.resume_at(at, state_bytes);
   committed_ = at.index;
   members_ = std::move(*members);
-  state_bytes_ = state_bytes;
-  has_state_ = is_unconfirmed_ = true;
-  machine_->on_restored(at.index);
-  node_.clock().set(at.index, machine_->time_ns());
+  is_unconfirmed_ = true;
+  node_.clock().set(at.index, state_.machine().time_ns());
   return true;
 }
 
@@ -69,23 +67,23 @@ inline system_error foreign_state(const std::string& directory, index_t index) {
 template <environment Env>
 void node_applier<Env>::check_stored_against_log() {
   if (!is_unconfirmed_) return;
-  const std::optional<position> logged = node_.log().position_at(applied_.index);
+  const std::optional<position> logged = node_.log().position_at(applied().index);
   const bool was_recovered = node_.storage().was_rebuilt() && node_.core().group() != stored_group_;
-  if (was_recovered && logged && logged->epoch == applied_.epoch) {  // recover_group() has rewritten chain and members
-    applied_ = *logged;
+  if (was_recovered && logged && logged->epoch == applied().epoch) {  // recover_group() has rewritten chain and members
+    state_.resume_at(*logged, state_.state_bytes());
     members_ = node_.core().members();
   }
   // A log that is being repaired, or that does not sync each record, gets the missing records from the group.
   // No member has the records of an earlier group.
   const bool may_lack_tail = node_.options().log.sync != sync_policy::always && !(was_recovered && stored_group_ != 0);
   const bool may_lag = node_.storage().is_rebuilding() || may_lack_tail;
-  if (!may_lag && logged != applied_) throw foreign_state(node_.options().directory, applied_.index);
+  if (!may_lag && logged != applied()) throw foreign_state(node_.options().directory, applied().index);
 }
 
 template <environment Env>
 void node_applier<Env>::confirm_stored() {
-  if (node_.log().position_at(applied_.index) != applied_)
-    throw foreign_state(node_.options().directory, applied_.index);
+  if (node_.log().position_at(applied().index) != applied())
+    throw foreign_state(node_.options().directory, applied().index);
   is_unconfirmed_ = false;
   node_.wake_callers();
 }

@@ -1,8 +1,11 @@
-// node_markers: facts about a Raft node that its log cannot show. Each is a file in the node's directory, and only its
-// presence counts, so damage cannot change it. Its content is a line for the operator.
+// node_markers: facts about a node that its log cannot show. Each is a file in the node's directory, and only its
+// presence counts, so damage cannot change it. Its content is a line for the operator. Only `diverged` is used outside
+// Raft.
 #pragma once
 
+#include "lockstep/base/detail/replicated.hpp"
 #include "lockstep/env/replace_file.hpp"
+#include "lockstep/state/reports.hpp"
 
 #include <algorithm>
 #include <array>
@@ -11,7 +14,7 @@
 #include <utility>
 #include <vector>
 
-namespace lockstep::raft::detail {
+namespace lockstep::replicated::detail {
 
 enum class marker : std::uint8_t {
   unfilled,   ///< the node was empty when it met a group, and no leader has filled it yet
@@ -80,6 +83,15 @@ class node_markers {
   [[nodiscard]] std::string divergence_verdict() const {
     return "divergence: this node has been in the minority, and must be replaced; see " + path_of(marker::diverged);
   }
+  /// Loads the markers of a node that is about to start. @throws state_diverged.
+  void load_for_start() {
+    load();
+    if (has(marker::diverged)) throw state_diverged(divergence_verdict());
+  }
+  /// Call it when the node stops.
+  awaitable<void> keep_verdict() {
+    if (has(marker::diverged)) (void)co_await sync();
+  }
 
   /// Whether the log may stand in for a missing snapshot.
   [[nodiscard]] bool allows_replay(bool takes_snapshots) const noexcept {
@@ -119,4 +131,4 @@ class node_markers {
   bool needs_sync_ = false;
 };
 
-}  // namespace lockstep::raft::detail
+}  // namespace lockstep::replicated::detail

@@ -1,0 +1,50 @@
+// fixed_ordering: what a leader with followers and the sequencer are to the rest of a member. They order records.
+// The untyped members and the service (service/detail/fixed_engine.hpp) are two adapters over it.
+#pragma once
+
+#include "lockstep/state/detail/member_parts.hpp"
+#include "lockstep/state/log_role.hpp"
+
+namespace lockstep::detail {
+
+template <environment Env>
+class fixed_ordering {
+ public:
+  virtual ~fixed_ordering() = default;
+
+  [[nodiscard]] virtual channel_options hello() const = 0;
+  virtual void serve_on(basic_server<Env>& port) = 0;
+  virtual awaitable<void> run() = 0;
+  virtual awaitable<void> close() = 0;
+  [[nodiscard]] virtual member_parts<Env>& parts() noexcept = 0;
+  [[nodiscard]] virtual std::string not_ready() = 0;
+  [[nodiscard]] virtual std::string metrics_text() = 0;
+  /// Called when role() or leader() may have changed without an event.
+  std::function<void()> on_change;
+
+  // --- the way into the log
+
+  [[nodiscard]] virtual log_role role() = 0;
+  /// This member only while it appends; 0: none is known.
+  [[nodiscard]] virtual node_id leader() = 0;
+  [[nodiscard]] virtual std::size_t max_command_bytes() const = 0;
+  /// Appends the command now, at the log time of now, or never.
+  virtual bool append(bytes_view command) = 0;
+  /// Waits until the records up to `last` are acknowledged, and applied here. @return false: the outcome is unknown.
+  virtual awaitable<bool> confirm(position last, time_point deadline) = 0;
+  /// The last record of this leader's log that is acknowledged, applied or not.
+  [[nodiscard]] virtual index_t acknowledged() = 0;
+
+  // --- a change of leader
+
+  /// Whether this leader, which has applied its whole log, has written a command in its term.
+  [[nodiscard]] virtual bool has_written() = 0;
+  /// If not: whether it may lack records that a client has seen.
+  [[nodiscard]] virtual bool may_lack_records() = 0;
+  /// Whether that member is connected to this leader, can be promoted, and lacks the record.
+  [[nodiscard]] virtual bool is_receiving(node_id /*successor*/, index_t /*record*/) { return false; }
+  /// @return as its result, why writes may be missing.
+  virtual awaitable<replicated::group_answer> take_lead(bool forces, time_point deadline) = 0;
+};
+
+}  // namespace lockstep::detail
