@@ -1,5 +1,6 @@
 // A member of a Raft group. Its "sync" is a read barrier each poll interval, which proves how fresh its state is.
 
+#include "prkdb/node/batch.hpp"
 #include "prkdb/node/membership.hpp"
 #include "prkdb/node/node.hpp"
 
@@ -71,7 +72,7 @@ class cluster_replicator final : public replicator {
 
   time_point progressed_at() override { return std::max(applied_at_, raft_->flowed_at()); }
   std::uint64_t database() override { return raft_->core().group(); }
-  bool leads() override { return raft_->core().role() == raft::role::leader; }
+  bool leads() override { return raft_->role().tenure != 0; }
   std::string leader_address() override { return members_->address_for_clients(raft_->core().leader()); }
   membership* members() override { return &*members_; }
 
@@ -99,8 +100,7 @@ class cluster_replicator final : public replicator {
   }
 
   awaitable<void> commit_many(std::span<const bytes_view> records, raft::batch_answers& answers, writer by) override {
-    const std::size_t taken = co_await raft_->propose_many(records, answers.bytes(), limit_for(by), by.client);
-    answers.set_taken(taken);
+    return commit_batch(node_, *raft_, records, answers, by, node_.in.now() + limit_for(by));
   }
 
   awaitable<void> barrier() override {
@@ -139,7 +139,7 @@ class cluster_replicator final : public replicator {
       if (leads()) into.followers[members_->name_of(each.id)] = {is_heard, each.lag};
       if (!each.connected && !each.trouble.empty()) troubles += "; " + members_->name_of(each.id) + ": " + each.trouble;
     }
-    if (!now.refused.empty()) troubles += "; " + now.refused;
+    if (!now.refused.empty() && troubles.find(now.refused) == std::string::npos) troubles += "; " + now.refused;
     if (now.core.leader == 0) into.health.error = (is_cut_off_ ? "fenced: " : "") + (no_leader + troubles);
     if (leads() && !node_.sync.has_been_equal) into.health.error = "catching up: applying its log";
     if (const std::string why = node_.why_no_member(); !why.empty()) {

@@ -2,6 +2,7 @@
 
 #include "kit/exit_codes.hpp"
 #include "prkdb/core/snapshot.hpp"
+#include "prkdb/node/batch.hpp"
 #include "prkdb/node/lost_writes.hpp"
 
 #include <lockstep/shipping/node.hpp>
@@ -122,19 +123,7 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
   }
 
   awaitable<void> commit_many(std::span<const bytes_view> records, raft::batch_answers& answers, writer by) override {
-    if (records.empty()) co_return;
-    shipping::basic_node<env>::pass pass(shipping_, load_of(records), by.deadline);
-    if (!pass.try_enter(node_.in.now())) co_await pass.wait(by.client);
-    if (!pass.is_admitted()) co_return;
-    std::vector<position> appended;
-    try {
-      co_await shipping_.commit_many(records, appended);
-      if (appended.size() == records.size()) pass.finish();
-      for (const position& at : appended) answers.add(at, as_bytes(node_.data.was_rejected(at.index) ? "!" : ""));
-    } catch (const shipping::error&) {
-      // They stay without an answer, so their outcome is unknown.
-    }
-    answers.set_taken(appended.size());
+    return commit_batch(node_, shipping_, records, answers, by, time_point::max());
   }
 
   awaitable<bool> will_never_reach(position at) override {
