@@ -54,12 +54,8 @@ bool can_upgrade(site& in) { return in.agreed < last_version; }
 bool can_roll_back(site& in) { return can_upgrade(in) && has_one_version(in) && has_two_members(in); }
 bool can_forget(site& in) { return in.current.oldest < last_version; }
 bool was_upgraded(site& in) { return in.agreed != 0; }
-/// Outside Raft a busy member hashes its state only if no snapshot is under way, and a new task starts at once.
-bool can_outvote(site& in) {
-  bool compares = in.with.snapshot_time == 0s;
-  for (int coins = 0; coins != 8; ++coins) compares = in.run.in().dispatch_inline() && compares;
-  return has_three_voters(in) && has_one_version(in) && (in.kind == engine::raft || compares);
-}
+bool can_outvote(site& in) { return has_three_voters(in) && has_one_version(in); }
+bool has_certificates(site& in) { return in.at(1).host.certificate_has_expired.has_value(); }
 bool has_outsider(site& in) { return !in.forgotten().empty(); }
 bool has_survivor(site& in) {
   return !in.those([&in](const machine& it) { return can_survive(in, it); }).empty();
@@ -84,12 +80,12 @@ std::vector<procedure> procedures() {
       {"laggards", leave_behind, each_engine, at_any_time, has_two_voters, 2},
       {"failover", life::fail_over, each_engine, at_any_time, has_two_voters, 6},
       {"transfer", life::move_lead, transfers, at_any_time, has_two_voters, 2},
-      {"rolling restart", life::restart_in_turn, each_engine, at_any_time, always, 1, time_across_leaders},
+      {"rolling restart", life::restart_in_turn, each_engine, at_any_time, always},
       {"rack outages", life::lose_racks_in_turn, each_engine, at_any_time, has_two_members, 2},
       {"downtime", life::stop_everything, each_engine, at_any_time, always},
       {"ended sessions", life::cut_client_off, each_engine, at_any_time, always},
       {"skipped time", life::skip_time, each_engine, at_any_time, always},
-      {"idleness", idle, each_engine, at_any_time, always, 2, time_across_leaders},
+      {"idleness", idle, each_engine, at_any_time, always, 2},
 
       {"upgrade", upgrade, each_engine, when_healthy, can_upgrade, 2},
       {"rollback", upgrade_and_roll_back, each_engine, when_healthy, can_roll_back},
@@ -99,6 +95,7 @@ std::vector<procedure> procedures() {
       {"older copy", start_older_copy, each_engine, when_healthy, can_copy, 1, hasty_lost_disk},
       {"foreign disk", swap_disks, each_engine, when_healthy, has_two_members},
       {"stalled disk", stall_disk, each_engine, when_healthy, can_stall},
+      {"certificate", expire_certificate, each_engine, when_healthy, has_certificates},
       {"divergence", diverge, each_engine, when_healthy, can_outvote},
       {"burst", begin_burst, each_engine, at_any_time, always, 2},
       {"measured burst", measure_burst, each_engine, when_healthy, always, 2},
@@ -129,7 +126,7 @@ std::vector<procedure> procedures() {
       {"edit options", edit_rule, fixed, at_any_time, always, 1, running_edit_of_rule},
       {"edit list", edit_list, fixed, at_any_time, can_edit_list, 1, running_edit_of_list},
       {"other options", start_with_other_rule, fixed, when_healthy, can_differ, 2},
-      {"lost majority", lose_majority, sequencer_only, with_margin, has_guarantees, 1, unannounced_loss},
+      {"lost majority", lose_majority, sequencer_only, with_margin, has_guarantees, 2},
       {"older majority", roll_back_majority, sequencer_only, when_healthy, has_guarantees},
       {"isolated leader", isolate_leader, sequencer_only, when_healthy, has_three_voters},
       {"hasty promotions", promote_hastily, shipping_only, at_any_time, has_two_voters, 4, repeated_promotion},
@@ -173,6 +170,9 @@ settings draw_settings(sim::simulation& of, engine kind) {
 void found(site& in) {
   in.current.is_guarded = in.run.random("build").chance(0.4);
   if (in.current.is_guarded) in.run.tell("the builds declare their oldest version");
+  if (in.run.random("certificates").chance(0.5)) {
+    for (node_id id = 1; id <= machine_count; ++id) in.at(id).host.certificate_has_expired = false;
+  }
   const node_id count = in.random.chance(0.55) ? 3 : in.random.between(1, 5);
   for (node_id id = 1; id <= count; ++id) in.member_ids.insert(id);
   in.voter_ids = in.member_ids;

@@ -112,16 +112,25 @@ class checker {
       const std::string clash =
           "two histories: " + source + " has " + in_words(branch.back()->is) + " instead of " + in_words((*fork)->is);
       const applied_write& newest = *journal_.back();
-      const bool wins =
-          newest.is_excused != known.is_excused ? newest.is_excused : known.by->number > newest.by->number;
+      const auto rank = [](const applied_write& of) {
+        return std::tuple(!of.is_excused, !of.is_orphan, of.by->number);
+      };
+      const bool wins = rank(known) > rank(newest);
       const std::vector<applied_write*> lost = wins ? std::vector(fork, journal_.end()) : branch;
       for (applied_write* each : lost) judge_loss(*each, wins ? branch.back() : *fork, clash);
       const bool is_restored = branch.back()->era != (*fork)->era;
-      if (!is_restored && branch.back()->history() == (*fork)->history()) fail("a loss has begun no history; " + clash);
+      // A survivor's unacknowledged records come before the new history. Its next leader's are judged below.
+      const bool is_revived = wins && branch.back()->by->number < (*fork)->by->number;
+      if (is_revived) displaced_ = *fork;
+      if (!is_restored && !is_revived && branch.back()->history() == (*fork)->history())
+        fail("a loss has begun no history; " + clash);
       if (!wins) return known;
       journal_.erase(fork, journal_.end());
       served_ = std::min(served_, journal_.size());
     }
+    if (displaced_ && known.era == displaced_->era && known.by->number > displaced_->by->number &&
+        known.history() == displaced_->history())
+      fail("a loss has begun no history; " + in_words(known.is) + " follows the loss of " + in_words(displaced_->is));
     journal_.insert(journal_.end(), branch.rbegin(), branch.rend());
     return known;
   }
@@ -330,7 +339,8 @@ class checker {
   lineage& all_;
   std::map<std::uint64_t, call> calls_;  // by id
   std::vector<applied_write*> journal_;
-  std::size_t served_ = 0;  // how many of them an acknowledgement, a read or a watch has shown
+  const applied_write* displaced_ = nullptr;  // by a write of an earlier leader
+  std::size_t served_ = 0;                    // how many of them an acknowledgement, a read or a watch has shown
   std::map<raft::session_id, std::pair<unsigned, index_t>> sessions_;  // their eras and histories
   std::vector<std::pair<const applied_write*, std::size_t>> losses_;   // with the number of reigns by then
   duration paused_until_{};

@@ -137,6 +137,21 @@ inline void stall_disk(site& in) {
   in.pass(std::max(it.troubled_until - in.now(), duration(0)));
 }
 
+/// No client could connect to it, so it must not stay the leader where the engine elects one.
+inline void expire_certificate(site& in) {
+  in.calm();
+  machine& it = in.any_or_leader();
+  in.users.may_write = true;
+  it.host.certificate_has_expired = true;
+  in.tell(it, "has an expired certificate");
+  if (is_ready(it)) fail("a member with an expired certificate is ready");
+  const bool can_hand_over = in.kind != engine::shipping && in.voter_ids.size() >= 3;
+  if (can_hand_over && !in.run.in().run_until([&it] { return !it.leads(); }, 15s))
+    in.give_up("a leader with an expired certificate does not hand over");
+  in.dawdle(5s);
+  it.host.certificate_has_expired = false;
+}
+
 /// Outside Raft: the member fetches the record, and has replayed its log before it is ready.
 inline void damage_record(site& in) {
   in.calm();
@@ -219,7 +234,7 @@ inline void lose_majority(site& in) {
   }
   lost.resize(lost.size() / 2 + 1);
   for (machine* each : in.members()) each->kill();
-  const bool is_announced = in.open != open_fault::unannounced_loss;
+  const bool is_announced = in.random.chance(0.2);
   in.calm();
   for (machine* each : lost) in.wipe(*each);
   in.made.note_orphans();

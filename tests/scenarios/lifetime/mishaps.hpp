@@ -225,7 +225,7 @@ inline void diverge(site& in) {
   it.past.may_refuse = true;
   in.users.may_write = true;
   in.insist("a divergence is not found", [&it] { return it.past.has_refused ? "" : "the member still runs"; });
-  if (in.kind == engine::raft && in.run.in().run_until([&it] { return it.is_up(); }, 1s))
+  if (in.run.in().run_until([&it] { return it.is_up(); }, 1s))
     fail(it.host.name + " starts again after its divergence");
   in.await_health();
 }

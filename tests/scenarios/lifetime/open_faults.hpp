@@ -8,19 +8,17 @@ namespace lockstep::scenarios::lifetime_scenario {
 
 enum class open_fault : std::uint8_t {
   none,
-  running_edit_of_rule,   ///< members restart with another min_followers or quorum_acks while writes go on
+  running_edit_of_rule,   ///< shipping's members restart with another min_followers while writes go on
   running_edit_of_list,   ///< shipping's members restart with other lists
-  unannounced_loss,       ///< clients stay while a majority of the sequencer loses its disks
   hasty_lost_disk,        ///< shipping: the operator does not wait before and after a start on an older or empty disk
   repeated_promotion,     ///< the operator believes the answer of a repeated promotion
   repeated_restore,       ///< each voter restores a backup that each has restored before
   watch_from_stale_read,  ///< with min_followers above 0
-  time_across_leaders,    ///< outside Raft, log time is compared across a restart or a change of leader
 };
 
 inline open_fault open_fault_of(std::uint64_t seed) {
   const std::uint64_t number = seed / 1'000'000'000;
-  return number > static_cast<std::uint64_t>(open_fault::time_across_leaders) ? open_fault::none : open_fault(number);
+  return number > static_cast<std::uint64_t>(open_fault::watch_from_stale_read) ? open_fault::none : open_fault(number);
 }
 
 }  // namespace lockstep::scenarios::lifetime_scenario

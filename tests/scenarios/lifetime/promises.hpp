@@ -4,7 +4,6 @@
 
 #include "checker.hpp"
 #include "machine.hpp"
-#include "open_faults.hpp"
 
 #include "lockstep/state/detail/crash_note.hpp"
 
@@ -49,8 +48,10 @@ class promises {
     if (in_.kind == engine::sequencer) bids_.try_emplace(term, begin_bid(it));
     reign* const same = known_.reign_of(term, it.id);
     if (!leads) return;
+    const bool is_first_since_start = std::exchange(files_[it.id].led_in_life, it.host.lives()) != it.host.lives();
     if (same && same->of == it.id && same->number > files_[it.id].forgotten_reign) {
       same->has_led = same->has_led || it.leads();
+      if (is_first_since_start) excuse_old_record();  // under shipping, a restart keeps the term
       if (in_.kind == engine::shipping && !is_promoted) require_comparison(it, term);
       return;
     }
@@ -65,18 +66,13 @@ class promises {
     if (sought) note_reach(begun, *sought);
     if (!begun.is_forced && (!sought || sought->by == it.its_rule)) require_quorum(it, term);
     note_rivals();
-    // A leader continues from the time of its last record, however long that was on its way.
-    const auto was_out_of_reach = [this](const machine& each) { return each.troubled_until + 3s > in_.now(); };
-    if (loses_time() || std::any_of(all_.begin(), all_.end(), was_out_of_reach)) check_.excuse_pause();
+    excuse_old_record();
   }
 
   /// A leader that may go on beside its successor also keeps its clients' sessions.
   [[nodiscard]] bool had_rival_within(duration time) {
     note_rivals();
     return in_.now() < rival_seen_at_ + time;
-  }
-  [[nodiscard]] bool loses_time() const {
-    return in_.kind != engine::raft && open_fault_of(in_.run.seed()) != open_fault::time_across_leaders;
   }
 
   // --- what the operator does
@@ -153,12 +149,19 @@ class promises {
     const applied_write* stored = nullptr;  ///< the last write that was committed while its disk had it
     epoch_t lost_promise = 0;
     std::uint64_t forgotten_reign = 0;  ///< it may lead that term a second time
+    std::uint64_t led_in_life = 0;
     duration changed_at{};
     std::optional<bid> promotion;
     duration forced_until{};
   };
 
   machine& at(node_id id) { return all_.at(id - 1); }
+
+  // A leader continues from the time of its last record, however long that was on its way.
+  void excuse_old_record() {
+    const auto was_out_of_reach = [this](const machine& each) { return each.troubled_until + 3s > in_.now(); };
+    if (std::any_of(all_.begin(), all_.end(), was_out_of_reach)) check_.excuse_pause();
+  }
 
   void note_rivals() {
     const bool has_one = std::any_of(all_.begin(), all_.end(), [this](const machine& it) {

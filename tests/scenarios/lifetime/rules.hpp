@@ -63,7 +63,9 @@ inline void edit_rule(site& in) {
   for (int draws = 0; draws != 8 && next == in.wanted; ++draws) next = draw_rule(in);
   const bool turns_off = in.kind == engine::sequencer &&
                          (next.majority_gate < in.wanted.majority_gate || next.quorum_acks < in.wanted.quorum_acks);
-  if (in.open != open_fault::running_edit_of_rule || turns_off) {
+  const bool keeps_running =
+      in.kind == engine::sequencer ? !turns_off && in.random.chance(0.7) : in.open == open_fault::running_edit_of_rule;
+  if (!keeps_running) {
     stop_for_edit(in);
     set_rule(in, next);
     return resume_after_edit(in);

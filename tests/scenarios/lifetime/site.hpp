@@ -181,7 +181,7 @@ class site final : public life::site {
   void note_outage() {
     const auto runs_with_log = [this](node_id id) { return at(id).is_up() && at(id).status().refill == 0; };
     const auto up = std::count_if(voter_ids.begin(), voter_ids.end(), runs_with_log);
-    if (2 * static_cast<std::size_t>(up) <= voter_ids.size() || made.loses_time()) check.excuse_pause();
+    if (2 * static_cast<std::size_t>(up) <= voter_ids.size()) check.excuse_pause();
   }
 
  private:
