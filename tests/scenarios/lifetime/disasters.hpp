@@ -53,7 +53,7 @@ inline void close_site(site& in) {
   for (sim::node* client : in.users.hosts()) net.isolate(*client);
   if (in.random.chance(0.3)) in.pass_long_time(up_to(in.random, 5h));
   if (in.kind != engine::raft)
-    in.pass(short_expiry);  // the copies may lack keepalives, and begin no history themselves
+    in.pass(clients::short_expiry);  // the copies may lack keepalives, and begin no history themselves
   in.last_image.reset();
   in.made.begin_era();
 }

@@ -159,7 +159,9 @@ class promises {
 
   // A leader continues from the time of its last record, however long that was on its way.
   void excuse_old_record() {
-    const auto was_out_of_reach = [this](const machine& each) { return each.troubled_until + 3s > in_.now(); };
+    const auto was_out_of_reach = [this](const machine& each) {
+      return std::max(each.troubled_until, in_.faults_end) + 3s > in_.now();
+    };
     if (std::any_of(all_.begin(), all_.end(), was_out_of_reach)) check_.excuse_pause();
   }
 

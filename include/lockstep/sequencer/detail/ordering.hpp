@@ -90,8 +90,8 @@ class ordering final : public lockstep::detail::fixed_ordering<Env>, receiver, s
   }
   [[nodiscard]] index_t acknowledged() override { return node().core().deliverable(); }
 
-  // Not by the epoch: without quorum_acks, a member that has lost its disk may lead the same one again.
-  [[nodiscard]] bool has_written() override { return at().index > adopted_; }
+  // Not by the records' epoch: without quorum_acks, a member that has lost its disk may lead the same one again.
+  [[nodiscard]] bool has_written() override { return led_epoch_ == node().core().epoch() && at().index > adopted_; }
   // A leader that has lost its disk does not know what the others ran with.
   [[nodiscard]] bool may_lack_records() override {
     const auto& others = parts_.facts().others();
@@ -310,6 +310,7 @@ class ordering final : public lockstep::detail::fixed_ordering<Env>, receiver, s
   // The adopted order may end with messages that are not delivered yet.
   void begin_leading() override {
     last_kind_.reset();
+    led_epoch_ = node().core().epoch();
     adopted_ = node().log().last().index;
     if (const position end = node().log().last(); end.index > at().index) {
       const record_batch tail = read_from(end.index);
@@ -318,7 +319,7 @@ class ordering final : public lockstep::detail::fixed_ordering<Env>, receiver, s
       parts_.clock().take_offers(node().log(), end);
       last_kind_ = last.kind;
     }
-    parts_.clock().cover(node().core().epoch());
+    parts_.clock().cover(led_epoch_);
   }
   std::uint64_t log_time_ns(time_point now) override { return parts_.clock().time_at(now); }
   record_kind on_numbered(index_t index, std::uint64_t time_ns) override {
@@ -349,7 +350,8 @@ class ordering final : public lockstep::detail::fixed_ordering<Env>, receiver, s
   std::optional<sender_table> restored_;  // from restore() until reload() returns it
   std::optional<record_kind> last_kind_;  // on a leader: of its log's last message
   index_t stuck_after_ = 0;               // a later message shows that a partial snapshot is no longer needed
-  index_t adopted_ = 0;                   // on a leader: the end of its initial order
+  epoch_t led_epoch_ = 0;                 // the last one whose takeover this process has ended
+  index_t adopted_ = 0;                   // the end of that epoch's initial order
   bool is_service_ = false;
   bool has_stopped_ = false;
   submission next_;  // of append()

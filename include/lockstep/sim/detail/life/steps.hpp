@@ -26,8 +26,10 @@ inline void cut_client_off(site& in) {
 
 inline void skip_time(site& in) {
   in.calm();
+  const site::machines struck = in.those([&in](const machine& it) { return it.troubled_until > in.now(); });
   for (const auto& each : in.run.in().nodes()) each->pause();
   in.pass(25h);
+  for (machine* each : struck) each->troubled_until = in.now();  // what the blow has delayed arrives only now
   for (const auto& each : in.run.in().nodes()) each->resume();
 }
 
