@@ -455,6 +455,7 @@ void basic_member<Env>::make_membership() {
   membership_.emplace(env_, std::move(belonging), nodes_, *elector_);
 }
 
+/// @cond
 template <environment Env>
 lockstep::detail::member_metrics basic_member<Env>::metrics(const std::string& why_not_ready, bool is_full) const {
   const node_status now = ordering_->status();
@@ -464,6 +465,7 @@ lockstep::detail::member_metrics basic_member<Env>::metrics(const std::string& w
   all.add_log(now.delivered.index, is_full || is_stalled || !now.trouble.empty(), now.repairs);
   return all;
 }
+/// @endcond
 
 template <environment Env>
 void basic_member<Env>::serve_on(basic_server<Env>& port) {
