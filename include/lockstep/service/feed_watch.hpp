@@ -107,6 +107,7 @@ awaitable<std::shared_ptr<const change_batch>> basic_feed_watch<Env>::next_batch
 
 }  // namespace lockstep::replicated
 
+// NOLINTBEGIN(bugprone-std-namespace-modification): the standard lets a program specialize these for its types
 /// A structured binding of an event has two names.
 template <class Change>
 struct std::tuple_size<lockstep::replicated::watched<Change>> : std::integral_constant<std::size_t, 2> {};
@@ -114,6 +115,7 @@ struct std::tuple_size<lockstep::replicated::watched<Change>> : std::integral_co
 template <std::size_t Place, class Change>
 struct std::tuple_element<Place, lockstep::replicated::watched<Change>>
     : std::tuple_element<Place, std::tuple<lockstep::index_t, std::optional<Change>>> {};
+// NOLINTEND(bugprone-std-namespace-modification)
 
 /// An event is encoded as a struct of its `index` and its `change`.
 template <class Change>

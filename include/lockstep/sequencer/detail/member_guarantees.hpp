@@ -19,7 +19,7 @@ std::optional<detail::guarantees> basic_member<Env>::check_stored_guarantees() {
   const std::size_t size = ec ? 0 : file.pread(0, bytes, ec);
   if (ec && ec != std::errc::io_error) throw system_error(ec, "cannot read " + guarantees_path_);
   const std::string_view content = as_text(bytes_view(bytes).first(size));
-  const std::optional<detail::guarantees> stored = detail::guarantees::parse(content);
+  std::optional<detail::guarantees> stored = detail::guarantees::parse(content);
   if (!stored || stored->file_content() != content) {
     warn(guarantees_path_ + " is damaged, and is rewritten when this node has a leader. Check the disk");
     return std::nullopt;

@@ -211,8 +211,8 @@ class ordering final : public lockstep::detail::fixed_ordering<Env>, receiver, s
   // --- snapshotted_state: the head is the table of senders
 
   [[nodiscard]] bool is_stable() const override {
-    const basic_node<Env>& ordering = member_->node();
-    return ordering.settled() && ordering.core().role() != role::retired && ordering.core().delivered() == at().index;
+    const basic_node<Env>& own = member_->node();
+    return own.settled() && own.core().role() != role::retired && own.core().delivered() == at().index;
   }
   awaitable<void> snapshot(snapshot_writer& to) override {
     byte_buffer senders;

@@ -34,9 +34,9 @@ awaitable<outcome> basic_node_base<Env>::propose_for(detail::called_by caller, b
   outcome result;
   result.error = check_room(command);
   if (result.error == errc::record_too_large) co_return result;
-  intake_pass pass(node_.intake(), {1, command.size()}, until);
-  if (caller == detail::called_by::program && !pass.try_enter(now)) co_await pass.wait(client_id);
-  const bool is_admitted = caller == detail::called_by::member || pass.is_admitted();
+  intake_pass ticket(node_.intake(), {1, command.size()}, until);
+  if (caller == detail::called_by::program && !ticket.try_enter(now)) co_await ticket.wait(client_id);
+  const bool is_admitted = caller == detail::called_by::member || ticket.is_admitted();
   result.is_busy = !is_admitted;
   detail::node_space<Env>& space = snapshots_.space();
   const std::size_t bytes = log_format::record_bytes(detail::timestamp_bytes + command.size());
@@ -56,7 +56,7 @@ awaitable<outcome> basic_node_base<Env>::propose_for(detail::called_by caller, b
     if (!pending.done()) result.error = errc::timed_out;  // also if the node has stopped: the record is in the log
     if (!pending.done()) result.at = at;
   }
-  if (!result.error) pass.finish();
+  if (!result.error) ticket.finish();
   result.leader = core().leader();
   co_return result;
 }
@@ -70,17 +70,17 @@ awaitable<std::size_t> basic_node_base<Env>::propose_many_for(detail::called_by 
   const time_point now = node_.env().now();
   time_point until = saturating_add(now, limit);
   const bool needs_pass = caller == detail::called_by::program && !commands.empty();
-  intake_pass pass(node_.intake(), needs_pass ? load_of(commands) : work_load(), until);
+  intake_pass ticket(node_.intake(), needs_pass ? load_of(commands) : work_load(), until);
   if (needs_pass) {
-    if (!pass.try_enter(now)) co_await pass.wait(client_id);
-    if (!pass.is_admitted()) co_return 0;
+    if (!ticket.try_enter(now)) co_await ticket.wait(client_id);
+    if (!ticket.is_admitted()) co_return 0;
   }
   const std::size_t taken = node_.driver().ready() ? step_proposals(commands) : 0;
   if (taken == 0) co_return 0;
   detail::pending_proposals::proposal pending(applier_.proposals(), inside, log().last(), taken, results);
   for (; !pending.done() && !has_expired(now, until); node_.refer_soon(caller, until))
     co_await applier_.wait_for(pending.index(), until);
-  if (pending.done() && node_.leads()) pass.finish();
+  if (pending.done() && node_.leads()) ticket.finish();
   co_return taken;
 }
 
