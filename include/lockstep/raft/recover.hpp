@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/async/detail/close_on_failure.hpp"
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/quorum/config.hpp"
 #include "lockstep/raft/core.hpp"
 #include "lockstep/raft/detail/node/rebuild.hpp"
