@@ -12,6 +12,7 @@
 
 #include <lockstep/base/map_view.hpp>
 #include <lockstep/shipping/node.hpp>
+#include <lockstep/storage/detail/directory_parts.hpp>
 
 #include <charconv>
 
@@ -36,10 +37,8 @@ class store final : public shipping::state {
       if (digits.size() >= 16) std::from_chars(digits.data(), digits.data() + 16, stored_history_, 16);
     }
     history_ = stored_history_;
-    if (const auto file = map_file(on, epochs_path_)) {
-      const auto found = read_value<epochs_file>(file->bytes());
-      if (found && found->checksum == xxh3_64(value_bytes(found->epochs).view())) stored_epochs_ = found->epochs;
-    }
+    const auto epochs = lockstep::detail::read_checked(on, epochs_path_, lockstep::detail::checksum_in_front);
+    stored_epochs_ = read_value<std::vector<position>>(epochs.bytes()).value_or(std::vector<position>());
   }
 
   [[nodiscard]] const kv_state& data() const noexcept { return data_; }
@@ -72,18 +71,14 @@ class store final : public shipping::state {
     const gate::holder alone(storing_);
     if (std::mismatch(all.begin(), all.end(), stored_epochs_.begin(), stored_epochs_.end()).first == all.end())
       co_return;
-    const byte_buffer bytes = value_bytes(epochs_file{xxh3_64(value_bytes(all).view()), all});
-    const error_code ec = co_await replace_file(env_, epochs_path_, bytes.view());
+    const byte_buffer bytes = value_bytes(all);
+    const error_code ec =
+        co_await lockstep::detail::write_checked(env_, epochs_path_, bytes.view(), lockstep::detail::checksum_in_front);
     if (ec) throw system_error(ec, "cannot write " + epochs_path_);
     stored_epochs_ = std::move(all);
   }
 
  private:
-  struct epochs_file {
-    std::uint64_t checksum = 0;
-    std::vector<position> epochs;
-  };
-
   void apply(const record& next) override {
     const apply_verdict verdict = data_.apply(next, [this](std::string_view key, const std::string* value) {
       if (unwritten_) unwritten_->before_change(key, value);

@@ -4,13 +4,12 @@
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
-#include "lockstep/base/checksum.hpp"
 #include "lockstep/base/endian.hpp"
 #include "lockstep/base/errors.hpp"
-#include "lockstep/env/replace_file.hpp"
 #include "lockstep/log/directory.hpp"
 #include "lockstep/quorum/confchange.hpp"
 #include "lockstep/raft/hard_state_file.hpp"
+#include "lockstep/storage/detail/checked_file.hpp"
 
 #include <map>
 #include <string>
@@ -54,10 +53,8 @@ awaitable<void> move_members(Env& env, std::string directory, std::map<node_id, 
   byte_buffer bytes;
   store_le(bytes.extend(sizeof(std::uint64_t)), moved_format::magic);
   encode_changes(bytes, list);
-  const std::uint64_t check = xxh3_64(bytes.view());
-  store_le(bytes.extend(sizeof check), check);
   const std::string path = file_paths::join(directory, moved_format::file_name);
-  ec = co_await replace_file(env, path, bytes.view());
+  ec = co_await lockstep::detail::write_checked(env, path, bytes.view(), lockstep::detail::checksum_at_end);
   if (ec) throw system_error(ec, "cannot write " + path);
 }
 
@@ -67,20 +64,11 @@ template <environment Env>
 std::map<node_id, std::string> read_moved_members(Env& env, const std::string& directory) {
   const std::string path = file_paths::join(directory, moved_format::file_name);
   std::map<node_id, std::string> members;
-  error_code ec;
-  const auto file = env.open(path, open_mode::read, ec);
-  if (ec == std::errc::no_such_file_or_directory) return members;
-  std::vector<std::byte> bytes(ec ? 0 : static_cast<std::size_t>(file.size(ec)));
-  if (!ec) bytes.resize(file.pread(0, bytes, ec));
-  if (ec) throw system_error(ec, "cannot read " + path);
-  constexpr std::size_t word = sizeof(std::uint64_t);
-  std::optional<change_list> list;
-  if (bytes.size() > 2 * word && load_le<std::uint64_t>(bytes.data()) == moved_format::magic) {
-    const bytes_view checked = bytes_view(bytes).first(bytes.size() - word);
-    if (load_le<std::uint64_t>(checked.data() + checked.size()) == xxh3_64(checked)) {
-      list = decode_changes(checked.subspan(word));
-    }
-  }
+  const auto file = lockstep::detail::read_checked(env, path, lockstep::detail::checksum_at_end);
+  if (file.is == lockstep::detail::file_is::missing) return members;
+  field_reader from(file.bytes());
+  const bool is_known = from.number<std::uint64_t>() == moved_format::magic;
+  const std::optional<change_list> list = is_known ? decode_changes(from.rest()) : std::nullopt;
   if (!list) throw system_error(errc::corrupt, path + " is damaged: write it again, or remove it");
   for (const change& each : list->changes) members[each.node] = each.address;
   return members;

@@ -19,16 +19,13 @@
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
-#include "lockstep/base/checksum.hpp"
-#include "lockstep/base/endian.hpp"
 #include "lockstep/base/errors.hpp"
 #include "lockstep/base/ids.hpp"
-#include "lockstep/env/replace_file.hpp"
 #include "lockstep/log/directory.hpp"
 #include "lockstep/storage/commit_file.hpp"
+#include "lockstep/storage/detail/checked_file.hpp"
 
 #include <algorithm>
-#include <array>
 #include <charconv>
 #include <cstddef>
 #include <cstdint>
@@ -85,38 +82,33 @@ std::uint64_t last_generation_with(Env& env, const std::string& directory, std::
 template <environment Env>
 refill_state read_refill(Env& env, const std::string& directory) {
   const std::string path = file_paths::join(directory, refill_format::file_name);
-  error_code ec;
-  const auto file = env.open(path, open_mode::read, ec);
-  if (ec == std::errc::no_such_file_or_directory) {
+  const auto file = lockstep::detail::read_checked(env, path, lockstep::detail::checksum_at_end);
+  if (file.is == lockstep::detail::file_is::missing) {
     refill_state found;
     found.generation = detail::last_generation_with(env, directory, commit_format::file_name);
     found.needs_leader = found.is_lost = found.generation != 0;
     return found;
   }
-  std::array<std::byte, refill_format::bytes> words;
-  std::size_t got = 0;
-  if (!ec) got = file.pread(0, words, ec);
-  if (ec) throw system_error(ec, "cannot read " + path);
-  const bool good = got == words.size() && load_le<std::uint64_t>(words.data()) == refill_format::magic &&
-                    load_le<std::uint64_t>(words.data() + 24) == xxh3_64({words.data(), 24});
-  if (!good) throw system_error(errc::corrupt, path + " is damaged; nothing was changed");
-  const auto index = load_le<index_t>(words.data() + 16);
-  return {load_le<std::uint64_t>(words.data() + 8), index & (refill_format::may_mend_bit - 1),
-          (index & refill_format::needs_leader_bit) != 0, (index & refill_format::may_mend_bit) != 0};
+  field_reader from(file.bytes());
+  const bool is_known = from.number<std::uint64_t>() == refill_format::magic;
+  const auto generation = from.number<std::uint64_t>();
+  const auto index = from.number<index_t>();
+  if (!is_known || !from.complete()) throw system_error(errc::corrupt, path + " is damaged; nothing was changed");
+  return {generation, index & (refill_format::may_mend_bit - 1), (index & refill_format::needs_leader_bit) != 0,
+          (index & refill_format::may_mend_bit) != 0};
 }
 
 /// Replaces the file `refill` atomically and durably.
 /// @throws system_error: the file system's error.
 template <environment Env>
 awaitable<void> write_refill(Env& env, std::string directory, refill_state state) {
-  std::array<std::byte, refill_format::bytes> words;
-  store_le(words.data(), refill_format::magic);
-  store_le(words.data() + 8, state.generation);
-  store_le(words.data() + 16, state.index | (state.needs_leader ? refill_format::needs_leader_bit : 0) |
-                                  (state.may_mend ? refill_format::may_mend_bit : 0));
-  store_le(words.data() + 24, xxh3_64({words.data(), 24}));
+  const std::uint64_t bits =
+      (state.needs_leader ? refill_format::needs_leader_bit : 0) | (state.may_mend ? refill_format::may_mend_bit : 0);
+  byte_buffer words;
+  field_writer(words).number(refill_format::magic).number(state.generation).number(state.index | bits);
   const std::string path = file_paths::join(directory, refill_format::file_name);
-  const error_code ec = co_await replace_file(env, path, bytes_view(words));
+  const error_code ec =
+      co_await lockstep::detail::write_checked(env, path, words.view(), lockstep::detail::checksum_at_end);
   if (ec) throw system_error(ec, "cannot write " + path);
 }
 

@@ -47,10 +47,6 @@ struct guarantees {
     return "members " + members + "; majority_gate " + (majority_gate ? "on" : "off") + "; quorum_acks " +
            (quorum_acks ? "on" : "off");
   }
-  [[nodiscard]] std::string file_content() const {
-    const std::string line = text();
-    return line + "\n" + std::to_string(xxh3_64(as_bytes(line))) + "\n";
-  }
 
   /// Ignores what follows the text, so that a later release can add to it.
   [[nodiscard]] static std::optional<guarantees> parse(std::string_view from) {

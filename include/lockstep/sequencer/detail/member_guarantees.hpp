@@ -1,10 +1,8 @@
 // How a sequencer member compares its guarantees with its directory and with the other members.
 #pragma once
 
-#include "lockstep/env/replace_file.hpp"
 #include "lockstep/sequencer/member.hpp"
-
-#include <array>
+#include "lockstep/storage/detail/checked_file.hpp"
 
 namespace lockstep::sequencer {
 
@@ -12,15 +10,15 @@ namespace lockstep::sequencer {
 
 template <environment Env>
 std::optional<detail::guarantees> basic_member<Env>::check_stored_guarantees() {
-  error_code ec;
-  const auto file = env_.open(guarantees_path_, open_mode::read, ec);
-  if (ec == std::errc::no_such_file_or_directory) return std::nullopt;
-  std::array<std::byte, 512> bytes{};
-  const std::size_t size = ec ? 0 : file.pread(0, bytes, ec);
-  if (ec && ec != std::errc::io_error) throw system_error(ec, "cannot read " + guarantees_path_);
-  const std::string_view content = as_text(bytes_view(bytes).first(size));
-  std::optional<detail::guarantees> stored = detail::guarantees::parse(content);
-  if (!stored || stored->file_content() != content) {
+  lockstep::detail::checked_content file{lockstep::detail::file_is::damaged, {}};
+  try {
+    file = lockstep::detail::read_checked(env_, guarantees_path_, lockstep::detail::checksum_as_last_line);
+  } catch (const system_error& why) {
+    if (why.code() != std::errc::io_error) throw;
+  }
+  if (file.is == lockstep::detail::file_is::missing) return std::nullopt;
+  std::optional<detail::guarantees> stored = detail::guarantees::parse(file.text);
+  if (!stored || stored->text() != file.text) {
     warn(guarantees_path_ + " is damaged, and is rewritten when this node has a leader. Check the disk");
     return std::nullopt;
   }
@@ -38,10 +36,11 @@ std::optional<detail::guarantees> basic_member<Env>::check_stored_guarantees() {
 // for as long as the log ends with records of that time.
 template <environment Env>
 awaitable<void> basic_member<Env>::store_guarantees() {
-  const std::string content = guarantees_.file_content();
+  const std::string content = guarantees_.text();
   while (!has_stored_guarantees_ && !gate_.is_closed()) {
     if (elector_->leader() != 0 && ordering_->core().keeps_delivered() == guarantees_.quorum_acks) {
-      const error_code ec = co_await replace_file(env_, guarantees_path_, as_bytes(content));
+      const error_code ec = co_await lockstep::detail::write_checked(env_, guarantees_path_, as_bytes(content),
+                                                                     lockstep::detail::checksum_as_last_line);
       if (ec && !is_disk_full(ec)) throw system_error(ec, "cannot write " + guarantees_path_);
       has_stored_guarantees_ = !ec;
     }

@@ -6,9 +6,9 @@
 // `check` is the XXH3-64 of the bytes before it.
 #pragma once
 
-#include "lockstep/env/replace_file.hpp"
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/sequencer/node_options.hpp"
+#include "lockstep/storage/detail/checked_file.hpp"
 
 #include <optional>
 #include <string>
@@ -61,8 +61,8 @@ awaitable<void> checkpoint_file<Env>::write(index_t delivered, const sender_tabl
   byte_buffer bytes;
   field_writer(bytes).number(checkpoint_format::magic).at(*at);
   senders.encode(bytes);
-  field_writer(bytes).number(xxh3_64(bytes.view()));
-  const error_code ec = co_await replace_file(env_, path_, bytes.view());
+  const error_code ec =
+      co_await lockstep::detail::write_checked(env_, path_, bytes.view(), lockstep::detail::checksum_at_end);
   if (is_disk_full(ec)) {
     not_before_ = env_.now() + std::chrono::seconds(10);
     trouble_ = "cannot write " + path_ + ": " + ec.message();
@@ -77,16 +77,9 @@ template <environment Env>
 stored_state checkpoint_file<Env>::read() {
   index_ = 0;
   stored_state found;
-  error_code ec;
-  const auto file = env_.open(path_, open_mode::read, ec);
-  if (ec == std::errc::no_such_file_or_directory) return found;
-  std::vector<std::byte> bytes(ec ? 0 : static_cast<std::size_t>(file.size(ec)));
-  if (!ec) bytes.resize(file.pread(0, bytes, ec));
-  if (ec) throw system_error(ec, "cannot read " + path_);
-  if (bytes.size() < sizeof(std::uint64_t)) return found;
-  const bytes_view content = bytes_view(bytes).first(bytes.size() - sizeof(std::uint64_t));
-  if (load_le<std::uint64_t>(content.data() + content.size()) != xxh3_64(content)) return found;
-  field_reader from(content);
+  const auto file = lockstep::detail::read_checked(env_, path_, lockstep::detail::checksum_at_end);
+  if (file.is != lockstep::detail::file_is::intact) return found;
+  field_reader from(file.bytes());
   const bool known = from.number<std::uint64_t>() == checkpoint_format::magic;
   const position at = from.at();
   std::optional<sender_table> senders = sender_table::decode(from, options_.core.senders);

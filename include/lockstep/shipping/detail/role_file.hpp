@@ -3,6 +3,7 @@
 
 #include "lockstep/async/gate.hpp"
 #include "lockstep/shipping/program.hpp"
+#include "lockstep/storage/detail/checked_file.hpp"
 
 namespace lockstep::shipping::detail {
 
@@ -37,11 +38,9 @@ class role_file {
   role_file(Env& env, const std::string& directory)
       : env_(env), path_(directory + "/role"), writing_(env.get_executor()) {
     std::optional<role> found = role();
-    if (const auto stored = map_file(env, path_)) {
-      field_reader from(stored->bytes());
-      const auto sum = from.number<std::uint64_t>();
-      const bytes_view rest = from.rest();
-      found = from.good() && sum == xxh3_64(rest) ? read_value<role>(rest) : std::nullopt;
+    const auto stored = lockstep::detail::read_checked(env, path_, lockstep::detail::checksum_in_front);
+    if (stored.is != lockstep::detail::file_is::missing) {
+      found = stored.is == lockstep::detail::file_is::intact ? read_value<role>(stored.bytes()) : std::nullopt;
       exists_ = true;
     } else if (const auto earlier = map_file(env, directory + "/successor")) {
       const std::optional<claim> fenced_by = read_value<claim>(earlier->bytes());
@@ -67,11 +66,9 @@ class role_file {
     const gate::holder alone(writing_);
     byte_buffer content = value_bytes(now_);
     if (as_text(content.view()) == as_text(stored_.view())) co_return;
-    byte_buffer bytes;
-    field_writer(bytes).number(xxh3_64(content.view()));
-    bytes.append(content.view());
     stored_.clear();
-    const error_code ec = co_await replace_file(env_, path_, bytes.view());
+    const error_code ec =
+        co_await lockstep::detail::write_checked(env_, path_, content.view(), lockstep::detail::checksum_in_front);
     if (ec) throw system_error(ec, "cannot write " + path_);
     stored_ = std::move(content);
   }

@@ -10,8 +10,8 @@
 #include "lockstep/catchup/core.hpp"
 #include "lockstep/env/vitals.hpp"
 #include "lockstep/state/snapshot_file.hpp"
+#include "lockstep/storage/detail/checked_file.hpp"
 
-#include <array>
 #include <optional>
 
 namespace lockstep::detail {
@@ -72,8 +72,8 @@ void arriving_snapshot<Env>::store_progress() {
   if (partial_.name == 0 || !file_ || std::exchange(stored_, file_->size()) == file_->size()) return;
   byte_buffer bytes;
   field_writer(bytes).number(partial_.name).number(size_).number(stored_).number(file_->hash());
-  field_writer(bytes).number(xxh3_64(bytes.view()));
-  const bytes_view all = bytes.view();
+  const std::string sealed = checksum_at_end.around(as_text(bytes.view()));
+  const bytes_view all = as_bytes(sealed);
   error_code ec;
   typename Env::file to = env_.open(progress_path_, open_mode::create, ec);
   if (!ec) to.pwrite(0, {&all, 1}, ec);
@@ -81,15 +81,16 @@ void arriving_snapshot<Env>::store_progress() {
 
 template <environment Env>
 auto arriving_snapshot<Env>::read_progress() -> std::optional<progress> {
-  std::array<std::byte, sizeof(progress) + sizeof(std::uint64_t)> bytes{};
-  error_code ec;
-  const typename Env::file stored = env_.open(progress_path_, open_mode::read, ec);
-  if (ec || stored.pread(0, bytes, ec) != bytes.size()) return std::nullopt;
-  field_reader from(bytes);
+  checked_content stored;
+  try {
+    stored = read_checked(env_, progress_path_, checksum_at_end);
+  } catch (const system_error&) {
+    return std::nullopt;
+  }
+  field_reader from(stored.bytes());
   const auto next = [&from] { return from.number<std::uint64_t>(); };
   const progress found{next(), next(), next(), next()};
-  if (next() != xxh3_64(bytes_view(bytes).first(sizeof(progress)))) return std::nullopt;
-  return found;
+  return from.complete() ? std::optional(found) : std::nullopt;
 }
 
 template <environment Env>
