@@ -5,7 +5,7 @@
 #include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/quorum/config.hpp"
 #include "lockstep/raft/core.hpp"
-#include "lockstep/raft/detail/node/rebuild.hpp"
+#include "lockstep/raft/detail/node/salvage.hpp"
 #include "lockstep/raft/detail/stored_checks.hpp"
 #include "lockstep/raft/hard_state_file.hpp"
 #include "lockstep/raft/refill_file.hpp"
@@ -384,7 +384,7 @@ awaitable<recovered> recover_group(Env& env, recovery_options options) {
   const configuration members = detail::with_one_voter(detail::founding_members(options), options.id);
   co_await detail::open_log(env, old, options.log);
   recovered made = co_await detail::found_group(env, old, next, *hard, options, members, draw_group(env.random()));
-  made.was_waiting = markers.waits_for_leader();
+  made.was_waiting = markers.why_waiting() != detail::because::nothing;
   made.lacking = made.last < refill.index ? refill.index : 0;
   for (const std::string_view name : {"log", "snapshots"}) made.left.push_back(old.path(name));
   co_return made;

@@ -9,6 +9,7 @@
 #include "lockstep/log/core_log.hpp"
 #include "lockstep/log/format.hpp"
 #include "lockstep/quorum/majority.hpp"
+#include "lockstep/sequencer/detail/core_condition.hpp"
 #include "lockstep/sequencer/detail/log_comparison.hpp"
 #include "lockstep/sequencer/detail/ring.hpp"
 #include "lockstep/sequencer/entry.hpp"

@@ -25,7 +25,7 @@ void core<Log>::on_reminder(const message& in) {
 // An emptied node may have acknowledged any record of its leader. It must not count before it has them all.
 template <core_log Log>
 bool core<Log>::is_unfilled() const noexcept {
-  return options_.quorum_acks && hard_.accepted == 0 && !hard_.lost;
+  return detail::condition_of(hard_, !options_.quorum_acks).why == replicated::detail::because::empty;
 }
 
 template <core_log Log>

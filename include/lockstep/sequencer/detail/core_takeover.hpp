@@ -77,9 +77,10 @@ std::size_t core<Log>::count_complete_logs() const {
   const typename taking_over::member own{options_.id, hard_.accepted, last_, hard_.lost};
   const auto shows_history = [](const auto& log) { return log.accepted != 0 || log.last.index != 0 || log.lost; };
   const bool has_history = shows_history(own) || std::any_of(answers.begin(), answers.end(), shows_history);
-  // A node that has never held an order may be new, or may have lost its disk.
   const bool counts_empty = !options_.quorum_acks || !has_history;
-  const auto is_complete = [&](const auto& log) { return !log.lost && (log.accepted != 0 || counts_empty); };
+  const auto is_complete = [&](const auto& log) {
+    return detail::condition_of(log, counts_empty).may(replicated::detail::right::count);
+  };
   std::size_t complete = is_complete(own) ? 1 : 0;
   for (const auto& each : answers) complete += is_complete(each) ? 1U : 0U;
   return complete;

@@ -302,7 +302,7 @@ awaitable<void> basic_node<Env>::release() {
 
 template <environment Env>
 bool basic_node<Env>::has_complete_log() const {
-  return !hard_->state().lost && (hard_->state().accepted != 0 || !options_.core.quorum_acks);
+  return detail::condition_of(hard_->state(), !options_.core.quorum_acks).may(replicated::detail::right::count);
 }
 
 template <environment Env>

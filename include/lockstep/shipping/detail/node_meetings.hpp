@@ -20,7 +20,7 @@ summary basic_node<Env>::own_summary() {
   made.address = options_.address;
   made.is = core_.is();
   made.log = store_.summarize();
-  made.log.is_filled = role_->is_filled_at(made.log.last);
+  made.log.is_filled = detail::condition_of(*role_, made.log.last).may(replicated::detail::right::count);
   if (latest().database == 0 || latest().database == core_.promised().database) made.promised = core_.promised();
   made.leader = {core_.authority(),    owns_latest(), has_acknowledged_ && followers_.count() >= role_->min_followers,
                  closing_.has_begun(), log().acked(), followers_.acknowledged_by(1)};

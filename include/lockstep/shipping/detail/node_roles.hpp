@@ -333,7 +333,8 @@ std::string basic_node<Env>::why_fenced() const {
 
 template <environment Env>
 bool basic_node<Env>::has_copy() const {
-  const bool is_filled = role_->is_filled_at(state_.at()) || role_->must_reach == detail::role::not_known;
+  const bool is_filled = detail::condition_of(*role_, state_.at()).may(replicated::detail::right::count) ||
+                         role_->must_reach == detail::role::not_known;
   return is_filled || following_->has_caught_up();
 }
 

@@ -3,6 +3,7 @@
 
 #include "lockstep/async/gate.hpp"
 #include "lockstep/shipping/program.hpp"
+#include "lockstep/state/detail/condition.hpp"
 #include "lockstep/storage/detail/checked_file.hpp"
 
 namespace lockstep::shipping::detail {
@@ -25,11 +26,16 @@ struct role {
   std::string name;
   std::string address;                        ///< its own. A leader's copy that runs elsewhere does not call the others
   std::map<std::string, std::string> others;  ///< the members that it has learned of, and their addresses
-
-  [[nodiscard]] bool is_filled_at(const position& last) const {
-    return last.index != 0 && std::tie(last.epoch, last.index) >= std::tie(must_reach.epoch, must_reach.index);
-  }
 };
+
+/// @param last  the end of the node's log.
+inline replicated::detail::condition condition_of(const role& stored, const position& last) {
+  using replicated::detail::because;
+  using replicated::detail::member_is;
+  if (last.index == 0) return {member_is::waiting, because::empty};
+  if (std::tie(last.epoch, last.index) >= std::tie(stored.must_reach.epoch, stored.must_reach.index)) return {};
+  return {member_is::waiting, stored.must_reach == role::not_known ? because::damaged : because::empty};
+}
 
 template <environment Env>
 class role_file {
@@ -57,6 +63,7 @@ class role_file {
   [[nodiscard]] const std::string& path() const noexcept { return path_; }
   [[nodiscard]] bool existed() const noexcept { return exists_; }
   [[nodiscard]] bool was_damaged() const noexcept { return was_damaged_; }
+  const role& operator*() const noexcept { return now_; }
   role* operator->() noexcept { return &now_; }
   const role* operator->() const noexcept { return &now_; }
 

@@ -5,6 +5,7 @@
 
 #include "lockstep/base/detail/replicated.hpp"
 #include "lockstep/env/replace_file.hpp"
+#include "lockstep/state/detail/condition.hpp"
 #include "lockstep/state/reports.hpp"
 
 #include <algorithm>
@@ -41,7 +42,9 @@ class node_markers {
   }
 
   [[nodiscard]] bool has(marker which) const noexcept { return present_[place_of(which)]; }
-  [[nodiscard]] bool waits_for_leader() const noexcept { return has(marker::unfilled) || has(marker::removed); }
+  [[nodiscard]] because why_waiting() const noexcept {
+    return has(marker::removed) ? because::removed : has(marker::unfilled) ? because::empty : because::nothing;
+  }
   [[nodiscard]] std::string path_of(marker which) const { return file_paths::join(directory_, names[place_of(which)]); }
 
   awaitable<void> set(marker which, std::string_view line) {

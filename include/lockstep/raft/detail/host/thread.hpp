@@ -167,8 +167,8 @@ template <environment Env>
 awaitable<void> host_thread<Env>::keep_running(group_number number, group& opened) {
   try {
     for (;;) {
-      const bool must_rebuild = co_await run_until_closed(number, opened);
-      if (!must_rebuild || opened.is_removed) break;
+      const bool must_repair = co_await run_until_closed(number, opened);
+      if (!must_repair || opened.is_removed) break;
       co_await open(number, opened);
     }
   } catch (...) {

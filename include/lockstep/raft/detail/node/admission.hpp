@@ -32,7 +32,7 @@ class node_admission {
   }
   /// Call it when the node begins to run.
   void start() {
-    if (catches_up() && !std::exchange(is_following_, true)) node_.driver().spawn(follow_progress());
+    if (!node_.may(right::be_relied_on) && !std::exchange(is_following_, true)) node_.driver().spawn(follow_progress());
   }
 
   /// Call these two before the core gets that message or a later one. They may make the driver busy.
@@ -41,8 +41,7 @@ class node_admission {
 
   /// Whether a rejection may tell the leader to forget what this node has acknowledged. An empty node first waits for a
   /// heartbeat, which shows whether it has lost a disk: an operator must hear of that.
-  [[nodiscard]] bool may_report_loss() const { return has_heartbeat_ || node_.storage().is_rebuilding(); }
-  [[nodiscard]] bool catches_up() const { return node_.facts().own().has(trait::catches_up); }
+  [[nodiscard]] bool may_report_loss() const { return has_heartbeat_ || node_.condition().has_lost_records(); }
   /// See node_status::removed.
   [[nodiscard]] bool is_removed() const;
 
@@ -86,7 +85,7 @@ void node_admission<Env>::on_message(const message& in) {
 template <environment Env>
 void node_admission<Env>::warn_of_loss(index_t acknowledged) {
   const position last = node_.log().last();
-  if (last.epoch != 0 || acknowledged <= last.index || node_.storage().is_rebuilding()) return;
+  if (last.epoch != 0 || acknowledged <= last.index || node_.condition().has_lost_records()) return;
   node_.note_repair(node_.options().directory + " was empty, and this node has told its leader that it had record " +
                     std::to_string(acknowledged) + "; the group refills this node. Check its disk");
 }
@@ -134,7 +133,7 @@ template <environment Env>
 awaitable<void> node_admission<Env>::follow_progress() {
   while (!node_.stopped()) {
     const bool is_filled = node_.core().must_refill() == 0 && node_.driver().ready();
-    if (is_filled && (node_.markers().waits_for_leader() || node_.storage().is_rebuilding())) {
+    if (is_filled && !node_.may(right::count)) {
       co_await end_waiting();
     } else if (is_filled && (node_.leads() || (must_apply_ && applier_.has_applied(*must_apply_)))) {
       break;
@@ -150,8 +149,8 @@ awaitable<void> node_admission<Env>::follow_progress() {
 
 template <environment Env>
 awaitable<void> node_admission<Env>::end_waiting() {
-  if (node_.storage().is_rebuilding()) {
-    const std::function<awaitable<void>()> write = [this] { return uncancellable(node_.storage().end_rebuild()); };
+  if (node_.condition().has_lost_records()) {
+    const std::function<awaitable<void>()> write = [this] { return uncancellable(node_.storage().end_repair()); };
     co_await node_.retry_while_disk_full(write);
     node_.note_repair("the log is repaired from the leader");
     co_return;

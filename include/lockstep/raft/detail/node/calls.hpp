@@ -210,9 +210,9 @@ node_status basic_node_base<Env>::status() const {
   made.durable = log().acked().index;
   made.applied = applied();
   made.snapshot = snapshot_index();
-  made.refill = node_.storage().rebuild_target();
+  made.refill = node_.storage().repair_target();
   made.removed = is_removed();
-  made.unfilled = node_.markers().waits_for_leader();
+  made.unfilled = node_.markers().why_waiting() != detail::because::nothing;
   links_.describe(made);
   const bool lags = node_.health().lags(node_.env().now());
   const bool is_stalled = !made.removed && has_stalled_disk;

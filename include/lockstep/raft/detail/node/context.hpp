@@ -99,6 +99,11 @@ class node_context {
     notify_changed();
   }
 
+  [[nodiscard]] detail::condition condition() const {
+    return condition_of(storage_.repair(), markers_.why_waiting(), facts_.own().has(trait::catches_up));
+  }
+  [[nodiscard]] bool may(right wanted) const { return condition().may(wanted); }
+
   [[nodiscard]] basic_append_log<Env>& log() const noexcept { return storage_.log(); }
   [[nodiscard]] node_id id() const noexcept { return options_.core.id; }
   [[nodiscard]] bool leads() const noexcept { return core_->role() == role::leader; }
@@ -110,7 +115,7 @@ class node_context {
 
   /// A witness does not see the times of commands, and a log that is being repaired is ahead of the clock.
   [[nodiscard]] clock_reading own_clock() const {
-    return {log().last(), options_.witness || storage_.may_mend() ? 0 : clock_.read(env_.now())};
+    return {log().last(), options_.witness || !may(right::follow) ? 0 : clock_.read(env_.now())};
   }
   /// Stores, without a sync, that the record at `applied` is committed, and the log time.
   void note_commit(position applied) { storage_.commits().note(applied, clock_.read(env_.now())); }
@@ -225,7 +230,11 @@ void node_context<Env>::start_core(stored_state stored) {
   core_options settings = options_.core;
   settings.seed = env_.random();
   settings.new_group = draw_group(env_.random());
-  settings.must_refill = markers_.waits_for_leader() ? std::numeric_limits<index_t>::max() : storage_.must_refill();
+  settings.must_refill = 0;
+  // Only an earlier release's repair knows how much is missing.
+  const bool needs_leader = markers_.why_waiting() != because::nothing || storage_.repair().needs_leader;
+  if (!may(right::count))
+    settings.must_refill = needs_leader ? std::numeric_limits<index_t>::max() : storage_.repair_target();
   health_.log_moved(env_.now());
   log_view_.log = &log();
   log_view_.witness = options_.witness;

@@ -39,8 +39,8 @@ awaitable<void> basic_node_base<Env>::open_directory() {
   const std::optional<system_error> damage = detail::as_damage(failure);
   if (!damage) std::rethrow_exception(failure);
   const detail::salvaged_state found = files.salvage();
-  if (!files.can_rebuild(found) && !node_.markers().has(detail::marker::grown)) std::rethrow_exception(failure);
-  co_await files.begin_rebuild(found);
+  if (!files.can_repair(found) && !node_.markers().has(detail::marker::grown)) std::rethrow_exception(failure);
+  co_await files.begin_repair(found);
   throw refill_begun(*damage);  // this call cannot start over: the state machine may hold part of a snapshot
 }
 
@@ -51,7 +51,7 @@ awaitable<void> basic_node_base<Env>::load() {
   const std::optional<snapshot_info> newest = files.snapshots().newest();
   co_await snapshots_.load(newest);
   co_await files.prepare_log(newest);
-  const bool would_replay = !newest && log().last().epoch != 0 && !files.is_rebuilding();
+  const bool would_replay = !newest && log().last().epoch != 0 && !node_.condition().has_lost_records();
   if (would_replay) node_.markers().check_replay(node_.options().snapshot_after_bytes != 0);
   node_.start_core(files.recover(newest, node_.clock()));
   files.check_founders(core().members());
@@ -84,7 +84,7 @@ awaitable<void> basic_node_base<Env>::run() {
   admission_.start();
   if (lockstep::detail::has_certificate(node_.env())) driver.spawn(mind_certificate());
   if (node_.markers().has(detail::marker::promoting)) driver.spawn(promote_founders());
-  if (node_.storage().may_mend()) driver.spawn(repair_.mend());
+  if (node_.condition().is == detail::member_is::copying) driver.spawn(repair_.copy_old_files());
   if (node_.options().scrub_pause > duration(0)) driver.spawn(repair_.scrub());
 
   std::optional<system_error> damage;
@@ -96,9 +96,9 @@ awaitable<void> basic_node_base<Env>::run() {
     found.last = log().last().index;
     if (!core().members().voters.incoming.empty()) found.members = core().members();
     damage = detail::as_damage(std::current_exception());
-    if (!damage || !node_.storage().can_rebuild(found)) throw;
+    if (!damage || !node_.storage().can_repair(found)) throw;
   }
-  co_await node_.storage().begin_rebuild(found);
+  co_await node_.storage().begin_repair(found);
   throw refill_begun(*damage);
 }
 
@@ -129,7 +129,7 @@ void basic_node_base<Env>::on_stop() {
   node_.callers().deadlines().stop();
   node_.wake_callers();
   node_.follow_role();
-  if (!node_.driver().failure() || !admission_.catches_up()) return;
+  if (!node_.driver().failure() || node_.may(detail::right::be_relied_on)) return;
   try {
     std::rethrow_exception(node_.driver().failure());
   } catch (const std::exception& error) {

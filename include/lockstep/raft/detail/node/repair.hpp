@@ -1,7 +1,7 @@
 // node_repair: replaces a node's damaged records by the copies of other members. No leader is needed.
 //
 // - While the node runs, it rereads its segments (log/scrubber.hpp) and its snapshot, and repairs them in place.
-// - A node that could not open its files starts a new generation (node/rebuild.hpp). It first tries to fill that from
+// - A node that could not open its files starts a new generation (node/salvage.hpp). It first tries to fill that from
 //   the old one, and ignores Raft's messages meanwhile. Another member's snapshot may replace its own. If that yields
 //   every record that it may have had, it has lost nothing, and votes at once. Otherwise a leader repairs the whole
 //   node.
@@ -22,8 +22,8 @@ class node_repair {
               node_links<Env>& links)
       : node_(context), applier_(applier), snapshots_(snapshots), links_(links) {}
 
-  /// Runs for as long as storage.may_mend().
-  awaitable<void> mend();
+  /// Runs for as long as the node's condition is `copying`.
+  awaitable<void> copy_old_files();
   /// Runs until the node stops.
   awaitable<void> scrub();
 
@@ -98,7 +98,7 @@ class node_repair {
 // --- filling a new generation from the old one
 
 template <environment Env>
-awaitable<void> node_repair<Env>::mend() {
+awaitable<void> node_repair<Env>::copy_old_files() {
   old_generation old(node_.env(), node_.storage().former_path("log"));
   const time_point leader_due = node_.deadline_after(node_.options().core.election_timeout);
   const time_point members_due = node_.deadline_after(10 * node_.options().core.election_timeout);
@@ -126,7 +126,7 @@ awaitable<void> node_repair<Env>::mend() {
     }
     const bool awaits_snapshot = old.replay && !old.begin && !is_leader_late;  // its owner may connect after the leader
     if (has_alternative && !awaits_snapshot) {
-      const std::function<awaitable<void>()> write = [this] { return uncancellable(node_.storage().stop_mending()); };
+      const std::function<awaitable<void>()> write = [this] { return uncancellable(node_.storage().stop_copying()); };
       co_await node_.retry_while_disk_full(write);
       break;
     }
@@ -246,7 +246,7 @@ awaitable<void> node_repair<Env>::fetch_snapshot(old_generation& old, node_id fr
 template <environment Env>
 awaitable<bool> node_repair<Env>::complete(old_generation& old) {
   if (!old.begin) co_return false;
-  const index_t last = node_.storage().last_before_damage();
+  const index_t last = node_.storage().repair().index;
   while (old.checked.before.index < last) {
     co_await yield();
     const byte_buffer own = old.files.read(old.checked, last, piece_bytes);
@@ -310,7 +310,7 @@ auto node_repair<Env>::fetch_rest(node_id from, file_place at) -> awaitable<std:
   co_return rest;
 }
 
-// A crash before end_rebuild() leaves a prefix of the old log, and the next incarnation begins again.
+// A crash before end_repair() leaves a prefix of the old log, and the next incarnation begins again.
 template <environment Env>
 awaitable<void> node_repair<Env>::take_over(old_generation& old) {
   const auto is_idle = [this] { return applier_.machine_lock().empty() && !node_.driver().busy(); };
@@ -322,7 +322,7 @@ awaitable<void> node_repair<Env>::take_over(old_generation& old) {
   co_await node_.retry_while_disk_full(copy_all);
   if (old.snapshot) co_await snapshots_.adopt(*old.snapshot);
   stored_state stored = node_.storage().recover(old.snapshot, node_.clock());
-  const std::function<awaitable<void>()> write = [this] { return node_.storage().end_rebuild(); };
+  const std::function<awaitable<void>()> write = [this] { return node_.storage().end_repair(); };
   co_await node_.retry_while_disk_full(write);
   node_.start_core(std::move(stored));
   applier_.apply_up_to(node_.core().applicable());
@@ -388,7 +388,7 @@ awaitable<void> node_repair<Env>::scrub() {
     if (node_.options().snapshot_after_bytes != 0 && index <= applier_.applied().index) snapshots_.request(index);
   };
   options.after_pass = [this, &scrubber] { return scrub_snapshot(*scrubber); };
-  options.copies = [this] { return node_.storage().may_mend() ? log_copies() : copies(); };
+  options.copies = [this] { return node_.may(right::follow) ? copies() : log_copies(); };
   scrubber.emplace(node_.env(), node_.log(), std::move(options));
   co_await scrubber->run();
 }

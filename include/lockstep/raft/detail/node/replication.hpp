@@ -378,7 +378,7 @@ awaitable<void> node_links<Env>::receive(remote& peer, connection& via) {
       on_records_frame(peer, frame);
       continue;
     }
-    if (node_.storage().may_mend()) {
+    if (!node_.may(right::follow)) {
       ignore(frame);
       continue;
     }

@@ -251,7 +251,7 @@ awaitable<void> node_snapshots<Env>::run() {
     }
     space_.refresh(node_.env().now());
     if ((space_.must_make_room() || space_.should_try_snapshot()) && !sealed_ && machine_lock_.empty() &&
-        applier_.applied().index != 0 && !node_.storage().may_mend()) {
+        applier_.applied().index != 0 && node_.may(right::follow)) {
       co_await make_room();
       continue;
     }

@@ -7,13 +7,14 @@
 #include "lockstep/log/detail/segment_files.hpp"
 #include "lockstep/log/verified_records.hpp"
 #include "lockstep/raft/detail/node/clock.hpp"
-#include "lockstep/raft/detail/node/rebuild.hpp"
+#include "lockstep/raft/detail/node/salvage.hpp"
 #include "lockstep/raft/detail/stored_checks.hpp"
 #include "lockstep/raft/hard_state_file.hpp"
 #include "lockstep/raft/moved_members.hpp"
 #include "lockstep/raft/node_options.hpp"
 #include "lockstep/raft/refill_file.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
+#include "lockstep/state/detail/condition.hpp"
 #include "lockstep/storage/commit_file.hpp"
 #include "lockstep/storage/detail/directory_owner.hpp"
 
@@ -33,6 +34,14 @@ inline void check_witness_option(const node_options& options, const configuratio
   const std::string fault = options.witness ? " is a full voter of its group, and was started as a witness"
                                             : " is a witness of its group, and was not started as one";
   throw system_error(errc::wrong_node, "node " + std::to_string(id) + fault);
+}
+
+/// @param waits  what the markers say, which counts only without damage.
+inline condition condition_of(const refill_state& repair, because waits = because::nothing, bool lags = false) {
+  if (repair.may_mend) return {member_is::copying, because::damaged};
+  if (repair.needs_leader || repair.index != 0) return {member_is::waiting, because::damaged};
+  if (waits != because::nothing) return {member_is::waiting, waits};
+  return {lags ? member_is::catching_up : member_is::whole};
 }
 
 template <environment Env>
@@ -69,38 +78,29 @@ class node_storage {
   [[nodiscard]] const std::map<node_id, std::string>& moves() const noexcept { return moves_; }
   awaitable<void> forget_moves();
 
-  // --- repairing, see node/rebuild.hpp
+  // --- repairing, see node/salvage.hpp and node/repair.hpp
 
+  /// The file `refill`, from which condition_of() derives the node's condition.
+  [[nodiscard]] const refill_state& repair() const noexcept { return repair_; }
   /// See node_status::refill.
-  [[nodiscard]] index_t rebuild_target() const {
-    if (rebuild_.needs_leader) return std::max(rebuild_.index, log_->acked().index + 1);
-    return log_->acked().index < rebuild_.index ? rebuild_.index : 0;
+  [[nodiscard]] index_t repair_target() const {
+    if (repair_.needs_leader) return std::max(repair_.index, log_->acked().index + 1);
+    return log_->acked().index < repair_.index ? repair_.index : 0;
   }
-  /// See core_options::must_refill.
-  [[nodiscard]] index_t must_refill() const {
-    return rebuild_.needs_leader ? std::numeric_limits<index_t>::max() : rebuild_target();
-  }
-  [[nodiscard]] bool was_rebuilt() const noexcept { return rebuild_.generation != 0; }
   /// Records that the leader has an acknowledgement for `index`, which the log lacks.
   void note_lost(index_t index) noexcept { lost_ = index; }
   /// Scans the files after the log or the snapshots failed to open.
   [[nodiscard]] salvaged_state salvage() const;
   /// A repair needs another voter to get the records from.
-  [[nodiscard]] bool can_rebuild(const salvaged_state& found) const;
+  [[nodiscard]] bool can_repair(const salvaged_state& found) const;
   /// Makes the next incarnation start empty (D1).
-  awaitable<void> begin_rebuild(const salvaged_state& found);
+  awaitable<void> begin_repair(const salvaged_state& found);
   /// Lets later incarnations vote from their start.
-  awaitable<void> end_rebuild();
-  [[nodiscard]] bool is_rebuilding() const noexcept { return rebuild_.needs_leader || rebuild_.index != 0; }
-
-  // --- repairing, see node/repair.hpp
-
-  /// Whether the previous generation may still yield all that this node has had.
-  [[nodiscard]] bool may_mend() const noexcept { return rebuild_.may_mend; }
-  awaitable<void> stop_mending();
-  [[nodiscard]] index_t last_before_damage() const noexcept { return rebuild_.index; }
+  awaitable<void> end_repair();
+  /// The previous generation cannot yield all that this node has had, so a leader must.
+  awaitable<void> stop_copying();
   [[nodiscard]] std::string former_path(std::string_view name) const {
-    return path_in_generation(options_.directory, name, rebuild_.generation - 1);
+    return path_in_generation(options_.directory, name, repair_.generation - 1);
   }
   /// Returns the records that continue `before` in this generation or the previous one, for one message.
   [[nodiscard]] byte_buffer intact_records_after(const position& before) const;
@@ -110,7 +110,7 @@ class node_storage {
 
  private:
   [[nodiscard]] std::string path_of(std::string_view name) const {
-    return path_in_generation(options_.directory, name, rebuild_.generation);
+    return path_in_generation(options_.directory, name, repair_.generation);
   }
   void check_log_exists() const;
   void append_founders();
@@ -122,7 +122,7 @@ class node_storage {
   const node_options& options_;
   typename Env::file_lock lock_;
   std::unique_ptr<basic_hard_state_file<Env>> hard_;
-  refill_state rebuild_;
+  refill_state repair_;
   std::map<node_id, std::string> moves_;
   std::optional<basic_commit_file<Env>> commits_;
   std::unique_ptr<log_type> log_;
@@ -143,7 +143,7 @@ awaitable<void> node_storage<Env>::open_identity() {
   lockstep::detail::directory_owner(env_, options_.directory, identity.cluster, identity.node)
       .require(lockstep::detail::way::raft);
   hard_ = co_await basic_hard_state_file<Env>::open(env_, options_.directory, identity);
-  rebuild_ = read_refill(env_, options_.directory);
+  repair_ = read_refill(env_, options_.directory);
   moves_ = read_moved_members(env_, options_.directory);
 }
 
@@ -151,7 +151,7 @@ template <environment Env>
 awaitable<void> node_storage<Env>::open_data() {
   commits_.emplace(env_, path_of(commit_format::file_name));
   snapshots_ = co_await basic_snapshot_store<Env>::open(env_, path_of("snapshots"), options_.snapshots);
-  if (rebuild_.is_lost) {
+  if (repair_.is_lost) {
     throw system_error(errc::corrupt, file_paths::join(options_.directory, refill_format::file_name) +
                                           " is missing, so " + path_of("log") + " may lack records");
   }
@@ -165,7 +165,7 @@ awaitable<void> node_storage<Env>::open_data() {
 // A node creates its log before it enters its first term. Opening would make a new one, and destroy this evidence.
 template <environment Env>
 void node_storage<Env>::check_log_exists() const {
-  if (hard_->state().term == 0 || is_rebuilding() || holds_log(env_, path_of("log"))) return;
+  if (hard_->state().term == 0 || condition_of(repair_).has_lost_records() || holds_log(env_, path_of("log"))) return;
   throw system_error(errc::corrupt, path_of("log") + " has no records, and this node has been in term " +
                                         std::to_string(hard_->state().term));
 }
@@ -183,7 +183,7 @@ awaitable<void> node_storage<Env>::prepare_log(const std::optional<snapshot_info
   check_log_begins(log_->directory(), log_->base().index, newest ? newest->id.at.index : 0);
   check_log_ends(log_->directory(), log_->last().index, commits_->last().index, options_.log.sync);
   // A repaired node gets its configuration from the group, whose members may have changed.
-  if (log_->last().index == 0 && !options_.members.empty() && rebuild_.generation == 0) {
+  if (log_->last().index == 0 && !options_.members.empty() && repair_.generation == 0) {
     append_founders();
     co_await log_->durable(1);
   }
@@ -324,20 +324,20 @@ salvaged_state node_storage<Env>::salvage() const {
 }
 
 template <environment Env>
-bool node_storage<Env>::can_rebuild(const salvaged_state& found) const {
+bool node_storage<Env>::can_repair(const salvaged_state& found) const {
   if (!found.members) return options_.members.size() != 1;
   return !is_only_voter(options_.core.id, *found.members);
 }
 
 template <environment Env>
-awaitable<void> node_storage<Env>::begin_rebuild(const salvaged_state& found) {
-  const bool may_mend = !is_rebuilding() && lost_ == 0 && !options_.witness;
+awaitable<void> node_storage<Env>::begin_repair(const salvaged_state& found) {
+  const bool may_mend = !condition_of(repair_).has_lost_records() && lost_ == 0 && !options_.witness;
   // An interrupted recover_group() leaves folders with the records of another group. A repair from copies reads only
   // the previous generation.
-  const std::uint64_t used = std::max({rebuild_.generation, last_generation_with(env_, options_.directory, "log"),
+  const std::uint64_t used = std::max({repair_.generation, last_generation_with(env_, options_.directory, "log"),
                                        last_generation_with(env_, options_.directory, "snapshots")});
-  const refill_state next{used + 1, std::max({rebuild_.index, found.last, lost_}), true,
-                          may_mend && used == rebuild_.generation};
+  const refill_state next{used + 1, std::max({repair_.index, found.last, lost_}), true,
+                          may_mend && used == repair_.generation};
   co_await write_refill(env_, options_.directory, next);
   // The new commit file shows a loss of `refill`. The old files may not: a power loss can undo their watermark.
   error_code left_to_next_start;
@@ -347,20 +347,18 @@ awaitable<void> node_storage<Env>::begin_rebuild(const salvaged_state& found) {
 }
 
 template <environment Env>
-awaitable<void> node_storage<Env>::end_rebuild() {
-  const refill_state done{rebuild_.generation, 0, false};
+awaitable<void> node_storage<Env>::end_repair() {
+  const refill_state done{repair_.generation, 0, false};
   co_await write_refill(env_, options_.directory, done);
-  rebuild_ = done;
+  repair_ = done;
 }
 
-// --- repairing
-
 template <environment Env>
-awaitable<void> node_storage<Env>::stop_mending() {
-  refill_state waiting = rebuild_;
+awaitable<void> node_storage<Env>::stop_copying() {
+  refill_state waiting = repair_;
   waiting.may_mend = false;
   co_await write_refill(env_, options_.directory, waiting);
-  rebuild_ = waiting;
+  repair_ = waiting;
 }
 
 template <environment Env>
@@ -369,7 +367,8 @@ byte_buffer node_storage<Env>::intact_records_after(const position& before) cons
     return lockstep::detail::segment_files<Env>(env_, directory).intact_after(before, last, options_.max_batch_bytes);
   };
   byte_buffer records = read(log_->directory(), log_->acked().index);
-  if (records.empty() && was_rebuilt()) records = read(former_path("log"), std::numeric_limits<index_t>::max());
+  if (records.empty() && repair_.generation != 0)
+    records = read(former_path("log"), std::numeric_limits<index_t>::max());
   return records;
 }
 

@@ -68,7 +68,7 @@ template <environment Env>
 void node_applier<Env>::check_stored_against_log() {
   if (!is_unconfirmed_) return;
   const std::optional<position> logged = node_.log().position_at(applied().index);
-  const bool was_recovered = node_.storage().was_rebuilt() && node_.core().group() != stored_group_;
+  const bool was_recovered = node_.storage().repair().generation != 0 && node_.core().group() != stored_group_;
   if (was_recovered && logged && logged->epoch == applied().epoch) {  // recover_group() has rewritten chain and members
     state_.resume_at(*logged, state_.state_bytes());
     members_ = node_.core().members();
@@ -76,7 +76,7 @@ void node_applier<Env>::check_stored_against_log() {
   // A log that is being repaired, or that does not sync each record, gets the missing records from the group.
   // No member has the records of an earlier group.
   const bool may_lack_tail = node_.options().log.sync != sync_policy::always && !(was_recovered && stored_group_ != 0);
-  const bool may_lag = node_.storage().is_rebuilding() || may_lack_tail;
+  const bool may_lag = node_.condition().has_lost_records() || may_lack_tail;
   if (!may_lag && logged != applied()) throw foreign_state(node_.options().directory, applied().index);
 }
 
