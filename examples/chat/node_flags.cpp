@@ -63,6 +63,9 @@ void add_node_flags(program& to, node_command& command) {
   add_option(root, "--election", command.election, "How the leader is chosen: bully or raft")
       ->check(CLI::IsMember({"bully", "raft"}))
       ->capture_default_str();
+  add_option(root, "--switch-from", command.switch_from,
+             "Leave this election's messages, and use the log of --election")
+      ->check(CLI::IsMember({"bully", "raft"}));
   add_flag(root, "--join", command.join, "Wait to be added to an existing group; for --election raft");
   add_operators(root, command.operators);
   add_flag(root, "--majority-gate", command.majority_gate, "A node leads only while a majority follows it");

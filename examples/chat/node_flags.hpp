@@ -19,6 +19,7 @@ namespace lockstep::chat {
 struct node_command {
   std::string config_file;
   std::string election = "bully";
+  std::string switch_from;  ///< the election that the directory may have been used with
   bool join = false;
   bool majority_gate = false;
   bool quorum_acks = false;

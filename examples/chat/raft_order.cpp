@@ -10,6 +10,7 @@
 
 #include <lockstep/async/gate.hpp>
 #include <lockstep/async/task_group.hpp>
+#include <lockstep/raft/detail/node/lost_directory.hpp>
 #include <lockstep/raft/mesh_member.hpp>
 #include <lockstep/raft/operators.hpp>
 
@@ -119,7 +120,9 @@ class raft_order final : public order {
     with.log_time_follows_calendar = true;  // users see the times of messages
     with.log.sync = options_.sync;
     with.on_damage = examples::warn_of_damage;
-    member_ = co_await member_type::open(env_, std::move(with), numbering_);
+    co_await raft::detail::repair_lost_folder(env_, with);
+    member_ = co_await member_type::open(env_, with, numbering_);
+    co_await lockstep::detail::close_on_failure(raft::detail::list_folder(env_, with), member_->close());
     member_->on_request(std::bind_front(&raft_order::propose, this));
     registrar_.emplace(env_, member_->node(), members::service_name{cluster_name, question_purpose}, log_.membership);
     registrar_->on_change = [this] { follow_members(); };

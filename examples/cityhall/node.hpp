@@ -49,6 +49,7 @@ class node {
     co_await shipping_.open(mending);
     basic_append_log<env>& log = shipping_.log();
     if (log.base().index == 0 && log.last().index != 0) store_.name_history(history_of(*log.position_at(1)));
+    co_await lockstep::detail::close_on_failure(store_.list_history(), shipping_.close());
 
     server_options serving;
     serving.channel.cluster = cluster_name;

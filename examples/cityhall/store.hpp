@@ -29,6 +29,7 @@ class store final : public shipping::state {
  public:
   store(env& on, const std::string& directory)
       : env_(on),
+        directory_(directory),
         history_path_(directory + "/history"),
         epochs_path_(directory + "/epochs"),
         storing_(on.get_executor()) {
@@ -63,6 +64,16 @@ class store final : public shipping::state {
     const error_code ec = co_await replace_file(env_, history_path_, as_bytes(std::string_view(line.data())));
     if (ec) throw system_error(ec, "cannot write " + history_path_);
     stored_history_ = as;
+    co_await list_history();
+  }
+  /// Call it when the log is open. Notes that the directory has the file `history`, if it does.
+  /// @throws system_error: corrupt, if that file is lost, and the log no longer has the record that names the history.
+  awaitable<void> list_history() {
+    lockstep::detail::directory_parts<env> parts(env_, directory_);
+    if (stored_history_ != 0) co_await parts.add("history");
+    if (history_ == 0 && at().index != 0 && parts.lists("history")) {
+      throw parts.loss_of("history", "Copy it from another node");
+    }
   }
 
   /// Call it before a snapshot with these epochs becomes durable.
@@ -145,6 +156,7 @@ class store final : public shipping::state {
   }
 
   env& env_;
+  const std::string directory_;
   const std::string history_path_;
   const std::string epochs_path_;
   gate storing_;

@@ -3,6 +3,7 @@
 #include "live_files/replica.hpp"
 
 #include <lockstep/async/first_failure.hpp>
+#include <lockstep/raft/detail/node/lost_directory.hpp>
 
 namespace lockstep::live_files {
 
@@ -27,7 +28,9 @@ awaitable<void> replica::open(raft::node_options joining, std::string journal_di
   joining.core.election_timeout = 500ms;  // on fast links; see link_delays.hpp
   joining.core.heartbeat_interval = 50ms;
   joining.log_time_follows_calendar = true;  // the history shows it
+  co_await raft::detail::repair_lost_folder(space_.on.in, joining);
   space_.on.member = co_await raft::basic_member<env, machine>::open(space_.on.in, joining, space_.files, with);
+  co_await lockstep::detail::close_on_failure(raft::detail::list_folder(space_.on.in, joining), member().close());
   for (const method each : {content_method, sums_method, hold_method, history_method, restore_method, lacks_method,
                             preview_method, listing_method, keep_method}) {
     member().service().on(each, [this, each](const rpc_request& in, rpc_reply& out) {

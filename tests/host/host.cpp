@@ -200,6 +200,21 @@ TEST(host, a_member_whose_folder_is_gone_does_not_vote_until_it_is_refilled) {
   EXPECT_EQ(c.text_of(2, 1), "abc");
 }
 
+TEST(host, a_host_without_its_journal_does_not_start) {
+  for (const char* also_lost : {"/data/known", "/data/parts"}) {
+    hosts c(1, 2);
+    c.start_all();
+    c.commit_everywhere("a");
+    sim::node& machine = *c.machines[1].node;
+    machine.crash();
+    machine.storage.lose("/data/journal");
+    machine.storage.lose(also_lost);
+    EXPECT_THROW(c.start_machine(1), std::runtime_error);
+    EXPECT_THAT(machine.failure_text(), HasSubstr("/data/journal is missing or empty"));
+    EXPECT_FALSE(machine.storage.exists("/data/journal"));
+  }
+}
+
 TEST(host, the_only_member_is_founded_again_only_after_remove) {
   hosts c(1, 2);
   c.start_all();

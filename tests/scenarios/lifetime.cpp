@@ -119,6 +119,7 @@ std::vector<procedure> procedures() {
       {"lost tails", lose_tails, raft_only, when_healthy, has_three_voters, 3},
 
       {"emptied disk", empty_disk, fixed, with_margin, has_two_voters, 4},
+      {"lost part", lose_part_and_start, fixed, when_healthy, always, 3},
       {"damaged record", damage_record, fixed, when_healthy, can_copy, 2},
       {"damage", damage_while_running, fixed, when_healthy, can_copy, 2},
       {"move all", move_fixed_members, fixed, when_healthy, always},

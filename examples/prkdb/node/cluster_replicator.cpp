@@ -5,6 +5,7 @@
 #include "prkdb/node/node.hpp"
 
 #include <lockstep/async/first_failure.hpp>
+#include <lockstep/raft/detail/node/lost_directory.hpp>
 #include <lockstep/service/request_batches.hpp>
 
 #include <fmt/format.h>
@@ -25,9 +26,12 @@ class cluster_replicator final : public replicator {
   }
 
   awaitable<void> open() override {
+    const raft::node_options own = options();
+    co_await raft::detail::repair_lost_folder(node_.in, own);
     if (!node_.kept.uses_rocksdb) co_await leave_rocksdb();
     // At most twice in vain: the state is dropped, and then also the log that needs it.
     for (int attempt = 1; !raft_; ++attempt) co_await try_to_open(node_.kept.uses_rocksdb && attempt < 3);
+    co_await lockstep::detail::close_on_failure(raft::detail::list_folder(node_.in, own), raft_->close());
     members_.emplace(node_, *raft_);
     raft_->extend_proposals([this](time_point called_at) {
       return leads() ? std::max(called_at, progressed_at()) + node_.config.timing.request_timeout : called_at;

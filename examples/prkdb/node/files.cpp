@@ -4,6 +4,7 @@
 
 #include <lockstep/env/replace_file.hpp>
 #include <lockstep/raft/hard_state_file.hpp>
+#include <lockstep/storage/detail/directory_parts.hpp>
 #include <lockstep/storage/node_directory.hpp>
 
 #include <sys/stat.h>
@@ -62,6 +63,11 @@ node_directory::~node_directory() {
 
 awaitable<void> node_directory::require_layout(std::string layout) const {
   const auto found = map("layout");
+  const lockstep::detail::directory_parts<env> parts(env_, path_);
+  if (parts.lists("layout") && (!found || found->bytes().empty())) {
+    throw parts.loss_of(
+        "layout", "If this node's options are unchanged, write the text '" + layout + "' into it, without a line end");
+  }
   for (const std::string& name : names()) {
     const bool is_unfinished = name.ends_with(".tmp") && (name.starts_with("snapshot") || name.starts_with("lost-"));
     if (found && is_unfinished) remove(name);
@@ -81,6 +87,11 @@ awaitable<void> node_directory::require_layout(std::string layout) const {
   }
   if (ec) throw std::system_error(ec, "cannot write to " + path_);
   co_await sync();  // the last process may have died between a rename and its sync
+}
+
+awaitable<void> node_directory::list_layout() const {
+  lockstep::detail::directory_parts<env> parts(env_, path_);
+  co_await parts.add("layout");
 }
 
 // lockstep-ctl restore makes only the folder `raft`. Its hard state has the name of the cluster.

@@ -20,6 +20,8 @@ class node_directory {
 
   /// Writes `layout` into a new directory. @throws error: invalid when the directory has another.
   awaitable<void> require_layout(std::string layout) const;
+  /// Call it once the log is open, which needs to know whether an earlier release has written the directory.
+  awaitable<void> list_layout() const;
 
   [[nodiscard]] std::vector<std::string> names() const;
   /// @return null when the file is missing.

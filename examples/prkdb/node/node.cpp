@@ -5,6 +5,8 @@
 #include "kit/values.hpp"
 #include "prkdb/node/membership.hpp"
 
+#include <lockstep/async/detail/close_on_failure.hpp>
+
 namespace lockstep::prkdb {
 namespace {
 
@@ -43,6 +45,7 @@ awaitable<void> node::open() {
   role = is_member ? make_cluster_replicator(*this) : make_log_replicator(*this);
   sync.fresh_at = in.now();
   co_await role->open();
+  co_await lockstep::detail::close_on_failure(directory.list_layout(), role->close());
   awaits_first_copy = role->log().last().index <= 1 && data.summary().leaders.epochs.empty();
   is_running = true;
   has_applied();

@@ -6,6 +6,7 @@
 #include "lockstep/frame/detail/connect.hpp"
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/rpc/server.hpp"
+#include "lockstep/storage/detail/directory_parts.hpp"
 
 #include <algorithm>
 #include <exception>
@@ -243,6 +244,8 @@ class log_mender {
       if (!ec) ec = co_await env_.sync_directory(options_.directory, sync_on::disk_thread);
     }
     if (ec) throw system_error(ec, "cannot move the damaged files to " + kept);
+    directory_parts<Env> parts(env_, options_.directory);
+    for (const std::string& name : options_.names) co_await parts.forget(name);
     ++repairs_;
     warn("the damaged files are moved to " + kept + ", and this node starts empty. Check the disk");
   }

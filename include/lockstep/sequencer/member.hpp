@@ -17,6 +17,7 @@
 #include "lockstep/sequencer/node.hpp"
 #include "lockstep/sequencer/submitter.hpp"
 #include "lockstep/state/detail/member_port.hpp"
+#include "lockstep/storage/detail/directory_parts.hpp"
 
 #include <algorithm>
 #include <functional>
@@ -380,13 +381,15 @@ awaitable<void> basic_member<Env>::open_node(detail::kept_state<Env>* state) {
   ordering.cluster = options_.cluster;
   ordering.directory = options_.directory + "/order";
   for (const auto& [id, where] : options_.members) ordering.members[id] = where.to_string();
-  // The election's directory is made after the node's.
-  ordering.has_run = ordering.has_run || !env_.list(options_.directory + "/election", ec).empty();
+  lockstep::detail::directory_parts<Env> parts(env_, options_.directory);
+  ordering.has_run = ordering.has_run || parts.lists("order") || parts.is_present("election");  // that is made later
   ordering_ = co_await node_type::open(env_, std::move(ordering), *this, state);
 }
 
 template <environment Env>
 awaitable<void> basic_member<Env>::open_elector() {
+  lockstep::detail::directory_parts<Env> parts(env_, options_.directory);
+  co_await parts.add("order");
   election::elector_options electing = options_.electing;
   electing.core.majority_gate = options_.majority_gate;
   electing.core.heartbeat_interval = options_.heartbeat_interval;

@@ -5,6 +5,7 @@
 #include "lockstep/flow/time_slice.hpp"
 #include "lockstep/log/scrubber.hpp"
 #include "lockstep/shipping/program.hpp"
+#include "lockstep/storage/detail/directory_parts.hpp"
 
 namespace lockstep::shipping {
 
@@ -14,6 +15,7 @@ namespace lockstep::shipping {
 /// @code{.unparsed}
 ///   DIR/log/                    see log/append_log.hpp; diverged-*.records are those that a leader lacked
 ///   DIR/snapshot                see state/snapshots.hpp
+///   DIR/parts                   see storage/detail/directory_parts.hpp
 ///   DIR/role                    see detail/role_file.hpp
 ///   DIR/set-aside-EPOCH-INDEX/  the state before a rewind that could not keep the log; a node can start on it
 ///   DIR/damaged-N/              see catchup/mend.hpp
@@ -97,6 +99,7 @@ class basic_store {
   }
   [[nodiscard]] index_t rebuilt_at() const { return std::min(last_old_, applicable().index); }
   void warn(const std::string& text) { program_.report({replicated::member_event::about::own_trouble, true, text}); }
+  void require_log(const lockstep::detail::directory_parts<Env>& parts) const;
   awaitable<void> open();
   awaitable<void> catch_up();
   awaitable<void> apply_for_ever();
@@ -132,19 +135,29 @@ class basic_store {
 
 // --- implementation
 
+// A new log would found a second database, or replace the program's stored state by an empty one.
+template <environment Env>
+void basic_store<Env>::require_log(const lockstep::detail::directory_parts<Env>& parts) const {
+  if (parts.is_present("log")) return;
+  error_code missing;
+  (void)env_.list(file_paths::join(options_.directory, "log"), missing);
+  const bool has_had_log = parts.has_list() ? parts.lists("log") : parts.is_present("role");
+  if (!has_had_log && !(missing && parts.is_present("snapshot"))) return;  // set_aside() leaves an empty folder
+  throw parts.loss_of("log", "Put it back, or start this node as the follower of a leader that has the data");
+}
+
 template <environment Env>
 awaitable<void> basic_store<Env>::open() {
   snapshots_.drop_unfinished();
   const std::string directory = file_paths::join(options_.directory, "log");
-  error_code missing;
-  (void)env_.list(directory, missing);
-  if (missing == std::errc::no_such_file_or_directory && map_file(env_, options_.directory + "/snapshot")) {
-    throw system_error(errc::corrupt, directory + " is missing");
-  }
+  lockstep::detail::directory_parts<Env> parts(env_, options_.directory);
+  require_log(parts);
   auto opened = co_await log_type::open(env_, directory, options_.log);
   recovery_ = opened.report;
   if (!opened.log) throw system_error(errc::corrupt, directory + ": " + recovery_.reason);
   log_ = std::move(opened.log);
+  if (!parts.lists("log")) co_await sync_names(env_, directory);  // the log itself may never sync
+  co_await parts.add("log");
   co_await snapshots_.open(*log_, false);
   last_old_ = log_->last().index;
   state_.replays(last_old_);

@@ -3,6 +3,8 @@
 
 #include "site.hpp"
 
+#include <set>
+
 namespace lockstep::scenarios::lifetime_scenario {
 
 /// A byte of a file, before the zeros that a segment is prepared with.
@@ -72,6 +74,27 @@ inline void damage_file(site& in, machine& it, const spot& at) {
   disk.replace(at.path, bytes);
 }
 
+/// Any file or folder of a stopped member is gone, or a folder is emptied, or a file is shortened.
+inline void lose_part(site& in, machine& it) {
+  std::set<std::string> files, all;
+  for (std::string path : it.host.storage.files()) {
+    if (path.starts_with(data_directory)) files.insert(path);
+    for (; path.starts_with(std::string(data_directory) + "/"); path = file_paths::parent(path)) all.insert(path);
+  }
+  const std::string lost = shuffled(in.random, std::vector(all.begin(), all.end())).front();
+  const bool stays = in.random.chance(0.4);
+  in.will_change_disk(it);
+  if (stays && files.contains(lost)) {
+    std::vector<std::byte> bytes = *it.host.storage.bytes(lost);
+    bytes.resize(in.random.below(as_text(bytes).find_last_not_of('\0') + 2));
+    in.tell(it, "keeps only " + std::to_string(bytes.size()) + " bytes of " + lost);
+    return it.host.storage.replace(lost, bytes);
+  }
+  in.tell(it, (stays ? "loses all in " : "loses ") + lost);
+  it.erase(lost);
+  if (stays) it.host.storage.make_directory(lost);
+}
+
 inline void lose_refill_file(site& in, machine& it) {
   const std::string path = std::string(data_directory) + "/refill";
   if (!it.host.storage.exists(path)) return;
@@ -135,7 +158,9 @@ inline void stop_and_damage(site& in, machine& it) {
   } else {
     in.tell(it, "is killed");  // a power loss would also take the evidence of what the log had
     it.kill();
-    damage_any_file(in, it);
+    if (in.random.chance(0.7)) return damage_any_file(in, it);
+    lose_part(in, it);
+    it.past.may_refuse = true;
   }
 }
 
@@ -153,6 +178,37 @@ inline void damage(site& in) {
   stop_and_damage(in, it);
   if (in.random.chance(in.forgotten().empty() ? 0.2 : 0.6)) return start_alone(in, it, nullptr);
   in.start(it);
+}
+
+/// Outside Raft: the member is repaired or refuses to start. The operator then puts the part back.
+inline void lose_part_and_start(site& in) {
+  in.calm();
+  machine& it = draw_victim(in, in.members());
+  const index_t had = it.member().log().acked().index;
+  it.kill();
+  it.host.storage.settle();
+  const file_copies whole = it.copy();
+  lose_part(in, it);
+  const bool is_alone = in.random.chance(0.5);
+  for (machine* each : in.members()) {
+    if (is_alone) in.stop(*each);
+  }
+  in.start(it);
+  in.note_outage();
+  const auto has_founded = [&] { return it.leads() && it.member().log().last().index < had; };
+  if (is_alone && in.run.in().run_until(has_founded, 15s)) fail("a member leads without the records that it has lost");
+  for (machine* each : in.members()) {
+    if (!each->is_on()) in.start(*each);
+  }
+  if (!in.run.in().run_until([&it] { return it.is_up(); }, 30s)) {
+    it.kill();
+    in.tell(it, "gets its files back");
+    in.will_change_disk(it);
+    it.put(data_directory, whole);
+    in.start(it);
+  }
+  in.note_outage();
+  in.secure();
 }
 
 /// A voter has missed writes. It needs them from the damaged one, or could form a majority with it.

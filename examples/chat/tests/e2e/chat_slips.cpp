@@ -100,6 +100,41 @@ TEST(chat_slips, a_transcript_that_is_emptied_under_a_running_node_is_rewritten)
   }
 }
 
+TEST(chat_slips, a_start_with_the_other_election_is_refused_unless_the_switch_is_asked_for) {
+  chat_group group(1);
+  const auto refuses = [&group](const std::vector<std::string>& flags, const std::string& text) {
+    EXPECT_THAT([&] { group.start_all(flags); }, testing::ThrowsMessage<std::runtime_error>(HasSubstr(text)));
+  };
+  group.start_all({"--election", "raft"});
+  EXPECT_EQ(chat_client(101).say(group.address(1), {"one", "two"}), (numbers{1, 2}));
+  EXPECT_EQ(group.stop(1), 0);
+  refuses({}, "has the messages of --election raft");
+  std::filesystem::remove(group.log_dir() + "/node_1/parts");  // as an earlier release has left it
+  refuses({"--switch-from", "bully"}, "add --switch-from raft");
+  group.start_all({"--switch-from", "raft"});
+  EXPECT_EQ(chat_client(101).say(group.address(1), {"another"}), numbers{1});
+  EXPECT_EQ(group.stop(1), 0);
+  refuses({"--election", "raft"}, "has the messages of --election bully");
+  group.start_all({"--election", "raft", "--switch-from", "bully"});
+  EXPECT_EQ(chat_client(101).say(group.address(1), {"three"}), numbers{3});
+}
+
+TEST(chat_slips, the_only_node_does_not_start_without_its_log) {
+  for (const auto& [election, part] : {std::pair("bully", "order"), {"bully", "order/log"}, {"raft", "raft"}}) {
+    chat_group group(1);
+    const std::vector<std::string> flags{"--election", election};
+    group.start_all(flags);
+    EXPECT_EQ(chat_client(101).say(group.address(1), {"one"}), numbers{1});
+    EXPECT_EQ(group.stop(1), 0);
+    std::filesystem::remove_all(group.log_dir() + "/node_1/" + part);
+    for (int starts = 0; starts != 2; ++starts) {
+      EXPECT_THAT([&] { group.start_all(flags); },
+                  testing::ThrowsMessage<std::runtime_error>(HasSubstr("is missing or empty")));
+    }
+    EXPECT_EQ(lines_of(group.messages(1)).size(), 1U);
+  }
+}
+
 TEST(chat_slips, a_node_whose_directory_is_removed_refuses_messages_and_reports_why) {
   chat_group group(1, 500ms);
   group.start_all();

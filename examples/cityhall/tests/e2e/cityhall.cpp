@@ -193,6 +193,31 @@ TEST(cityhall_verify, a_node_refuses_a_corrupt_log_and_changes_nothing) {
   EXPECT_EQ(cityhall({"replica", "status", "--data-dir", dir / "leader"}).code, 7);
 }
 
+TEST(cityhall_verify, a_leader_refuses_a_directory_that_has_lost_a_part) {
+  const temp_dir dir;
+  const arguments command =
+      leader_on(dir / "leader", {"--snapshot-every", "5", "--retain-bytes", "1", "--log-segment-bytes", "4KiB"});
+  {
+    node leader(command);
+    for (int i = 0; std::filesystem::exists(dir / "leader/log/00000000000000000001.seg"); ++i) {
+      ASSERT_LT(i, 1000);
+      put(leader.clients(), "city", std::string(1500, 'x'));
+    }
+    EXPECT_EQ(leader.interrupt(), 0);
+  }
+  for (const std::string part : {"log", "snapshot", "history"}) {
+    std::filesystem::rename(dir / ("leader/" + part), dir / "away");
+    const run_result refused = cityhall(command);
+    EXPECT_EQ(refused.code, 7) << refused.err;
+    EXPECT_THAT(refused.err, HasSubstr(part + " is missing"));
+    std::filesystem::rename(dir / "away", dir / ("leader/" + part));
+  }
+  std::filesystem::remove(dir / "leader/role");
+  node leader(command);
+  leader.log().wait_for("role is missing");
+  EXPECT_EQ(get(leader.clients(), "city"), std::string(1500, 'x') + "\n");
+}
+
 // --- clients
 
 TEST(cityhall_client, a_missing_key_is_not_found_on_standard_error) {

@@ -82,6 +82,16 @@ TEST_F(live_safety, a_node_without_its_damaged_journal_keeps_both_versions) {
   EXPECT_EQ(shell("cd node1; cat doc doc?* dropped"), "old\nnew\n1\n");
 }
 
+TEST_F(live_safety, a_node_without_its_raft_folder_is_repaired_and_deletes_nothing) {
+  start_all();
+  settle("echo 1 >node1/doc");
+  stop(2);
+  shell("rm -r .replication/node2/raft; echo 2 >node2/later");
+  (void)start(2).err().wait_for("raft is missing or empty");
+  expect_equal();
+  EXPECT_EQ(shell("cd node1; cat *"), "1\n2\n");
+}
+
 TEST_F(live_safety, a_restart_does_not_forget_that_the_folder_was_replaced) {
   start_all();
   settle("echo old >node1/doc; echo same >node1/kept");

@@ -98,6 +98,50 @@ class Storage(Test):
         snapshot.write_bytes(whole)
         self.assertEqual(len(leader.start().records()), 100)
 
+    def test_a_leader_without_its_log_keeps_its_records_and_does_not_start(self):
+        leader = self.leader("--storage", "rocksdb")
+        leader.put(1)
+        leader.stop()
+        (leader.data / "log").rename(self.root / "away")
+        command = leader.command("leader", "--storage", "rocksdb")
+        self.assertIn("log is missing or empty", self.cli(*command, code=7))
+        (leader.data / "parts").unlink()  # as an earlier release has left it
+        self.assertIn("log is missing or empty", self.cli(*command, code=7))
+        (self.root / "away").rename(leader.data / "log")
+        self.assertEqual(len(leader.start().records()), 1)
+        leader.stop()
+        (leader.data / "layout").unlink()
+        self.assertIn("layout is missing", self.cli(*command, code=7))
+
+    def test_a_follower_without_its_log_is_repaired(self):
+        leader = self.leader()
+        follower = self.follower(leader, "--storage", "rocksdb")
+        last = leader.put(1)
+        follower.records(after=last)
+        follower.stop()
+        shutil.rmtree(follower.data / "log")
+        self.assertEqual(len(follower.start().records(after=last)), 1)
+        self.assertIn("damaged files", follower.log.read_text())
+
+    def test_members_without_their_raft_folders_found_no_second_cluster(self):
+        members = self.cluster("--storage", "rocksdb")
+        last = put_at_leader(members, itertools.count())
+        for each in members:
+            each.records(after=last)
+        for each in members:
+            each.stop()
+        shutil.rmtree(members[0].data / "raft")
+        for each in members:
+            each.start()
+        self.assertEqual(len(members[0].records(after=last)), 1)
+        self.assertIn("raft is missing or empty", members[0].log.read_text())
+        for each in members:
+            each.stop()
+        for each in members[:2]:
+            shutil.rmtree(each.data / "raft")
+            each.start()
+        members[0].complains("has lost records")
+
     def test_the_storage_can_be_changed_at_a_start(self):
         leader = self.leader()
         for key, kind in enumerate(("rocksdb", "disk", "rocksdb")):

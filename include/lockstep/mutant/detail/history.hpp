@@ -83,5 +83,7 @@
   X(apply_without_limit, "ways-apply-without-limit", "ways", \
     "A leader with followers waits for its disk beyond the limit of apply().") \
   X(adopt_foreign_directory, "ways-adopt-foreign-directory", "ways", \
-    "A shipping member starts on the directory of another node.")
+    "A shipping member starts on the directory of another node.") \
+  X(make_lost_log, "ways-make-lost-log", "ways", \
+    "A shipping member takes a lost log for a new one.")
 // clang-format on

@@ -66,7 +66,6 @@ auto basic_node<Env>::open(Env& env, node_options options, program& application,
   opened.lock = node_storage::lock_node_directory(env, options.directory);
   opened.hard = co_await state_file::open(env, options.directory, identity);
   options.core.seed = env.random();
-  if (options.has_run && opened.hard->is_new()) co_await note_loss(options, *opened.hard);
 
   std::unique_ptr<basic_node> made;
   const open_attempt attempt = [&] { return try_open(env, options, application, opened, made); };
@@ -89,7 +88,14 @@ awaitable<std::exception_ptr> basic_node<Env>::try_open(Env& env, const node_opt
   const std::string directory = file_paths::join(options.directory, "log");
   // A node creates its log before it enters an epoch. Opening makes a new log, and destroys this evidence.
   const bool is_missing = !lockstep::detail::segment_files<Env>(env, directory).has_segment();
-  if (is_missing && opened.hard->state().epoch != 0) co_await note_loss(options, *opened.hard);
+  if (is_missing && (options.has_run || opened.hard->state().epoch != 0)) {
+    if (options.members.size() == 1) {
+      throw system_error(errc::corrupt, directory +
+                                            " is missing or empty, and no other member has a copy. Put it back, or "
+                                            "move the node's whole directory away to begin again");
+    }
+    co_await note_loss(options, *opened.hard);
+  }
   const log_options limits = detail::log_options_of(options);
   auto recovered = co_await log_type::open(env, directory, limits);
   if (!recovered.log) {

@@ -13,7 +13,7 @@ basic_node<Env>::basic_node(Env& env, node_options options, state& data, basic_p
       state_(data),
       program_(application),
       store_(env, options_, data, application),
-      role_(env, options_.directory),
+      role_(env, options_.directory, options_.start == start_as::leader || options_.start == start_as::new_leader),
       peers_(env, options_, role_, application),
       followers_(env, options_, store_, application),
       role_changed_(env),
@@ -82,8 +82,13 @@ template <environment Env>
 void basic_node<Env>::check_stored_role() {
   const start_as start = options_.start;
   if (role_.was_damaged()) {
+    const std::string fault = role_.was_lost() ? " is missing" : " is damaged";
+    program_.report({about::own_trouble, true, role_.path() + fault + ", so this node follows until it is promoted"});
+  } else if (role_.was_lost()) {
     program_.report(
-        {about::own_trouble, true, role_.path() + " is damaged, so this node follows until it is promoted"});
+        {about::own_trouble, true,
+         role_.path() +
+             " is missing, so this node does not know whether it was deposed. Make sure that no other node leads"});
   }
   if (start == start_as::member && own_min_followers() != options_.min_followers) {
     throw error(fault::invalid, options_.directory + " has min_followers = " + std::to_string(min_followers()) +
@@ -148,6 +153,8 @@ awaitable<void> basic_node<Env>::take_role() {
   was_leader_ = has_led || is_started_to_lead || (owns_latest() && start == start_as::member);
   if (has_led) require_followers(own_min_followers());
   co_await store_role();
+  lockstep::detail::directory_parts<Env> parts(env_, options_.directory);
+  if (parts.is_present("role")) co_await parts.add("role");
 
   core_ = succession(rules(), promised, has_led);
   note_successor(successor());

@@ -4,7 +4,7 @@
 #include "lockstep/async/gate.hpp"
 #include "lockstep/shipping/program.hpp"
 #include "lockstep/state/detail/condition.hpp"
-#include "lockstep/storage/detail/checked_file.hpp"
+#include "lockstep/storage/detail/directory_parts.hpp"
 
 namespace lockstep::shipping::detail {
 
@@ -40,14 +40,18 @@ inline replicated::detail::condition condition_of(const role& stored, const posi
 template <environment Env>
 class role_file {
  public:
-  /// A damaged file may have held a promise, so the node then neither leads nor counts.
-  role_file(Env& env, const std::string& directory)
+  /// A damaged or lost file may have held a promise, so the node then neither leads nor counts.
+  /// @param is_started_to_lead  an operator may have removed the file, to start a leader on a copy.
+  role_file(Env& env, const std::string& directory, bool is_started_to_lead)
       : env_(env), path_(directory + "/role"), writing_(env.get_executor()) {
     std::optional<role> found = role();
     const auto stored = lockstep::detail::read_checked(env, path_, lockstep::detail::checksum_in_front);
     if (stored.is != lockstep::detail::file_is::missing) {
       found = stored.is == lockstep::detail::file_is::intact ? read_value<role>(stored.bytes()) : std::nullopt;
       exists_ = true;
+    } else if (lockstep::detail::directory_parts<Env>(env, directory).lists("role")) {
+      was_lost_ = true;
+      if (!is_started_to_lead) found.reset();
     } else if (const auto earlier = map_file(env, directory + "/successor")) {
       const std::optional<claim> fenced_by = read_value<claim>(earlier->bytes());
       if (fenced_by) found->promised = found->successor = *fenced_by;
@@ -57,12 +61,13 @@ class role_file {
     now_ = found.value_or(role());
     if (was_damaged_) now_.is = last_role::deposed;
     if (was_damaged_) now_.must_reach = role::not_known;
-    if (!was_damaged_) stored_ = value_bytes(now_);
+    if (!was_damaged_ && !was_lost_) stored_ = value_bytes(now_);
   }
 
   [[nodiscard]] const std::string& path() const noexcept { return path_; }
   [[nodiscard]] bool existed() const noexcept { return exists_; }
   [[nodiscard]] bool was_damaged() const noexcept { return was_damaged_; }
+  [[nodiscard]] bool was_lost() const noexcept { return was_lost_; }
   const role& operator*() const noexcept { return now_; }
   role* operator->() noexcept { return &now_; }
   const role* operator->() const noexcept { return &now_; }
@@ -87,6 +92,7 @@ class role_file {
   byte_buffer stored_;  // empty: not known
   bool exists_ = false;
   bool was_damaged_ = false;
+  bool was_lost_ = false;
   gate writing_;
 };
 

@@ -7,6 +7,7 @@
 #include "lockstep/env/replace_file.hpp"
 #include "lockstep/state/detail/condition.hpp"
 #include "lockstep/state/reports.hpp"
+#include "lockstep/storage/detail/directory_parts.hpp"
 
 #include <algorithm>
 #include <array>
@@ -36,8 +37,9 @@ class node_markers {
     error_code ec;
     const std::vector<std::string> found = env_.list(directory_, ec);
     if (ec) throw system_error(ec, "cannot list " + directory_);
+    const parts listed(env_, directory_);
     for (std::size_t i = 0; i < names.size(); ++i) {
-      present_[i] = std::find(found.begin(), found.end(), names[i]) != found.end();
+      present_[i] = std::find(found.begin(), found.end(), names[i]) != found.end() || listed.lists(names[i]);
     }
   }
 
@@ -53,6 +55,9 @@ class node_markers {
     const error_code ec = co_await replace_file(env_, path, as_bytes(content));
     if (ec) throw system_error(ec, "cannot write " + path);
     present_[place_of(which)] = true;
+    if (which != marker::unfilled && which != marker::removed) co_return;
+    parts listed(env_, directory_);  // without that marker, the node would vote too early
+    co_await listed.add(std::string(names[place_of(which)]));
   }
 
   /// For a caller that can neither wait nor fail. The marker is durable after sync().
@@ -77,6 +82,8 @@ class node_markers {
 
   awaitable<void> clear(marker which) {
     if (!has(which)) co_return;
+    parts listed(env_, directory_);
+    if (listed.lists(names[place_of(which)])) co_await listed.forget(std::string(names[place_of(which)]));
     error_code ec = lockstep::detail::remove_if_present(env_, path_of(which));
     if (!ec) ec = co_await sync();
     if (ec) throw system_error(ec, "cannot remove " + path_of(which));
@@ -110,6 +117,8 @@ class node_markers {
   }
 
  private:
+  using parts = lockstep::detail::directory_parts<Env>;
+
   static constexpr std::array<std::string_view, 6> names{"unfilled",  "removed",  "diverged",
                                                          "promoting", "upgraded", "grown"};
   static constexpr std::size_t place_of(marker which) noexcept { return static_cast<std::size_t>(which); }

@@ -1,7 +1,9 @@
 // The bodies of raft/host.hpp.
 #pragma once
 
+#include "lockstep/async/detail/close_on_failure.hpp"
 #include "lockstep/raft/host.hpp"
+#include "lockstep/storage/detail/directory_parts.hpp"
 
 namespace lockstep::raft {
 
@@ -29,7 +31,13 @@ awaitable<void> basic_host_base<Env>::start(std::vector<Env*> threads) {
         generic_error(std::errc::invalid_argument),
         "a host needs an id other than 0, and a cluster name of at most " + std::to_string(longest_name) + " bytes");
   }
+  // The groups' logs may lack what only the journal has synced.
+  lockstep::detail::directory_parts<Env> parts(env_, options_.directory);
+  if ((parts.lists("journal") || parts.is_present("known")) && !parts.is_present("journal")) {
+    throw parts.loss_of("journal", "Put it back, or replace this machine");
+  }
   journal_ = co_await basic_journal<Env>::open(env_, options_.directory, options_.journal);
+  co_await lockstep::detail::close_on_failure(parts.add("journal"), journal_->close());
   options_.directory = journal_->root();
   options_.group.log.journal = journal_.get();
 

@@ -3,10 +3,9 @@
 // A file is made after its group's files are durable, and is not synced: a missing one is made at the next start.
 #pragma once
 
-#include "lockstep/raft/hard_state_file.hpp"
+#include "lockstep/raft/detail/node/lost_directory.hpp"
 #include "lockstep/raft/host_options.hpp"
 #include "lockstep/raft/node_status.hpp"
-#include "lockstep/raft/refill_file.hpp"
 
 #include <string>
 
@@ -38,17 +37,9 @@ class known_groups {
   /// If the group is known and its folder is missing or empty, makes a folder that waits for a repair.
   /// @throws refill_begun in that case; corrupt if this machine is the only founder; the file system's error.
   awaitable<void> check(group_number number, node_options of) {
-    if (!contains(number) || !is_lost(of.directory)) co_return;
+    if (!contains(number) || !lacks_data(env_, of.directory)) co_return;
     const system_error loss(errc::corrupt, of.directory + " is gone, and " + path_of(number) + " lists it");
-    if (of.members.size() == 1) throw system_error(loss);
-    node_identity identity;
-    identity.cluster = of.cluster;
-    identity.node = of.core.id;
-    identity.founders = stands_for(ids_of(of.members));
-    const auto lock = lock_node_directory(env_, of.directory);
-    (void)co_await basic_hard_state_file<Env>::open(env_, of.directory, identity);
-    const refill_state waiting{1, 0, true};
-    co_await write_refill(env_, of.directory, waiting);
+    co_await await_repair(env_, of, loss);
     throw refill_begun(loss);
   }
 
@@ -60,14 +51,6 @@ class known_groups {
     error_code ec;
     (void)env_.open(path_of(number), open_mode::read, ec);
     return !ec;
-  }
-  // A known group has had a log. A hard state without one is what a crash inside check() leaves.
-  [[nodiscard]] bool is_lost(const std::string& folder) const {
-    error_code ec;
-    for (const std::string& name : env_.list(folder, ec)) {
-      if (name.starts_with("log") || name.starts_with("snapshots") || name == refill_format::file_name) return false;
-    }
-    return !ec || ec == std::errc::no_such_file_or_directory;
   }
 
   Env& env_;
