@@ -409,30 +409,26 @@ awaitable<void> commands::back_up() {
 }
 
 awaitable<void> commands::restore() {
-  if (given_.group) throw examples::usage_error("for a group of a host, use restore-group");
+  const bool is_alone = given_.at != address();
+  if (is_alone && given_.group) throw examples::usage_error("a group of a host keeps its voters: leave ADDRESS out");
   raft::recovery_options options;
   options.cluster = given_.cluster;
   options.id = given_.node;
   options.directory = examples::open_data_directory(given_.data_dir).path;
-  options.members[given_.node] = given_.at.to_string();
+  options.renames = given_.is_forced;
+  if (is_alone) options.members[given_.node] = given_.at.to_string();
+  if (given_.group) {
+    // After a crash the journal has records of the group's former log, which a start would write into the new one.
+    const auto unfinished = co_await journal::open(env_, options.directory);
+    co_await unfinished->close();
+    options.cluster = raft::hosted_cluster(given_.cluster, *given_.group);
+    options.directory = file_paths::join(options.directory, raft::hosted_folder(*given_.group));
+  }
   const raft::recovered made = co_await raft::restore_group(env_, given_.backup, options);
-  print_done(
-      fmt::format("node {} is the only member of a new group, with the state after record {}", given_.node, made.last));
-}
-
-awaitable<void> commands::restore_hosted() {
-  if (!given_.group) throw examples::usage_error("--group is required");
-  raft::recovery_options options;
-  options.cluster = raft::hosted_cluster(given_.cluster, *given_.group);
-  options.id = given_.node;
-  const std::string host = examples::open_data_directory(given_.data_dir).path;
-  // After a crash the journal has records of the group's former log, which a start would write into the new one.
-  const auto unfinished = co_await journal::open(env_, host);
-  co_await unfinished->close();
-  options.directory = file_paths::join(host, raft::hosted_folder(*given_.group));
-  const raft::recovered made = co_await raft::restore_group(env_, given_.backup, options);
-  print_done(
-      fmt::format("machine {} has group {}, with the state after record {}", given_.node, *given_.group, made.last));
+  const std::string who = is_alone       ? fmt::format("node {} is the only member of a new group", given_.node)
+                          : given_.group ? fmt::format("machine {} has group {}", given_.node, *given_.group)
+                                         : fmt::format("node {} is restored", given_.node);
+  print_done(fmt::format("{}, with the state after record {}", who, made.last));
 }
 
 }  // namespace lockstep::ctl

@@ -17,7 +17,7 @@ struct arguments : group_access {
 
   node_id node = 0;
   node_id old_node = 0;
-  address at;
+  address at;  ///< for restore it may be empty
   std::string backup;
   std::string data_dir;
 
@@ -56,7 +56,6 @@ class commands {
   awaitable<void> recover_voters();
   awaitable<void> back_up();
   awaitable<void> restore();
-  awaitable<void> restore_hosted();
 
  private:
   [[nodiscard]] duration left() const { return time_left(env_, deadline_); }

@@ -4,10 +4,12 @@
 
 #include "kit/cli.hpp"
 #include "kit/converse.hpp"
+#include "kit/data_directory.hpp"
 #include "kit/encryption.hpp"
 
 #include <lockstep/async/first_failure.hpp>
 
+#include <array>
 #include <limits>
 
 using namespace lockstep;
@@ -101,11 +103,13 @@ class command_line {
     add_path(backup, "BACKUP", given_.backup, "A directory; its last backup stays until this one is complete")
         ->required();
     CLI::App& restore =
-        add("restore", " /backups/bank 1 db1:7101 /var/lib/bank",
-            "Found a new group of one node from a backup. Needs no --endpoints.", &ctl::commands::restore);
-    add_path(restore, "BACKUP", given_.backup, "The directory of the backup")->required();
-    add_node_at(restore);
-    add_path(restore, "DIR", given_.data_dir, "The node's data directory, which must have no data")->required();
+        add("restore", " /backups/bank 1 /var/lib/bank",
+            "Put a backup into a stopped member. Run it on each. Needs no --endpoints.", &ctl::commands::restore);
+    add_restore_source(restore);
+    const auto keep = [](std::string_view text) { return std::string(text); };
+    add_parsed(restore, "ADDRESS", last_words_[0], keep, "HOST:PORT",
+               "Under Raft: found a group of only this node, at this address");
+    add_parsed(restore, "DIR", last_words_[1], keep, "PATH", "The member's directory, without data; required");
     add("snapshot", "", "Make each member take a snapshot. Exits with 1 unless all have.", &ctl::commands::snapshot);
     CLI::App& recover =
         add("recover", " 1 db1:7101 /var/lib/bank", "Found a new group from a stopped survivor. Needs no --endpoints.",
@@ -117,12 +121,31 @@ class command_line {
             &ctl::commands::recover_voters);
     add_node(whole, "ID", given_.node);
     add_path(whole, "DIR", given_.data_dir, "The directory of the stopped node or host")->required();
-    CLI::App& hosted =
-        add("restore-group", " --group 7 /backups/bank-7 1 /var/lib/bank",
-            "Put a group's backup into a stopped host; its voters stay.", &ctl::commands::restore_hosted);
-    add_path(hosted, "BACKUP", given_.backup, "The directory of the backup")->required();
-    add_node(hosted, "ID", given_.node);
+    CLI::App& hosted = add("restore-group", " --group 7 /backups/bank-7 1 /var/lib/bank",
+                           "The earlier name of restore without ADDRESS.", &ctl::commands::restore);
+    add_restore_source(hosted);
     add_path(hosted, "DIR", given_.data_dir, "The host's directory, which must lack this group")->required();
+  }
+
+  void add_restore_source(CLI::App& to) {
+    add_path(to, "BACKUP", given_.backup, "The directory of the backup")->required();
+    add_node(to, "ID", given_.node);
+    add_flag(to, "--force", given_.is_forced, "Restore it even if it names another cluster or group");
+  }
+
+  // CLI11 cannot leave out a positional argument before the last one.
+  void parse_restore_target() {
+    const bool has_address = last_words_[1].has_value();
+    if (!last_words_[0]) throw usage_error("DIR is required");
+    try {
+      if (has_address) given_.at = parse_member_address(*last_words_[0]);
+      given_.data_dir = parse_path(*last_words_[has_address ? 1 : 0]);
+    } catch (const std::invalid_argument& error) {
+      throw usage_error(error.what());
+    }
+    const std::string& last = given_.data_dir;
+    const bool is_address = last.starts_with("unix:") || (last.find('/') == std::string::npos && address::parse(last));
+    if (is_address && !has_address) throw usage_error("DIR is required after the address " + last);
   }
 
   void add_service_commands() {
@@ -157,7 +180,8 @@ class command_line {
   template <class Command>
   CLI::App& add(const std::string& name, const std::string& sample, std::string description, Command which) {
     const bool needs_endpoints = !name.starts_with("restore") && !name.starts_with("recover");
-    const auto action = [this, which, needs_endpoints] {
+    const auto action = [this, which, needs_endpoints, name] {
+      if (name == "restore") parse_restore_target();
       if (given_.cluster.empty()) throw usage_error("--cluster is required");
       if (needs_endpoints && given_.endpoints.empty()) throw usage_error("--endpoints is required");
       run_client([&](real::env& env) { return carry_out(env, given_, which); });
@@ -180,6 +204,7 @@ class command_line {
   }
 
   ctl::arguments given_;
+  std::array<std::optional<std::string>, 2> last_words_;  // of restore: [ADDRESS] DIR
   program program_;
 };
 

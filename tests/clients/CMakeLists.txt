@@ -21,7 +21,7 @@ target_link_libraries(slow_names PRIVATE ${CMAKE_DL_LIBS})
 set_target_properties(slow_names PROPERTIES LIBRARY_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/bin")
 lockstep_part_needs(clients sample_service slow_names lock_service lockstep-ctl lockstep-log)
 foreach(topic IN ITEMS values calls failover ctl identity load engines program formats interrupts processes network
-                       asyncio changes settings forwarding)
+                       asyncio changes settings forwarding backup)
   add_test(NAME clients.${topic} COMMAND "${LOCKSTEP_SYSTEM_PYTHON}" -B "${CMAKE_CURRENT_SOURCE_DIR}/test_${topic}.py")
   set_tests_properties(clients.${topic} PROPERTIES LABELS e2e.clients TIMEOUT 600 COST 20
                                                    ENVIRONMENT "LOCKSTEP_BIN=${PROJECT_BINARY_DIR}/bin")

@@ -22,7 +22,6 @@ class Engines(GroupCase):
         self.expect_refusal("members are fixed", "remove", "2")
         self.expect_refusal("members are fixed", "add", "4", "unix:absent.socket")
         self.expect_refusal("members are fixed", "replace", "2", "4", "unix:absent.socket")
-        self.expect_refusal("only Raft takes backups", "backup", "copy")
 
     def ctl(self, *arguments: str) -> str:
         return str(self.output(*self.ctl_command("--timeout", "60s", *arguments)))

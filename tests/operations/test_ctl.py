@@ -134,9 +134,11 @@ class Ctl(Case):
         self.ctl(system, f"--group 1 add 3 {system.address(3)}")
         self.ctl(system, "--group 1 promote 3")
         system.lose()
+        self.assertIn("not of 'sharded_kv in 2 shards/0'", self.ctl(system, "restore --group 0 copy1 1 swapped", 1))
+        self.ctl(system, "restore --group 0 --force copy1 1 swapped")
         for node in system.founders:
             for group in "01":
-                self.ctl(system, f"restore-group --group {group} copy{group} {node} {system.data(node)}")
+                self.ctl(system, f"restore --group {group} copy{group} {node} {system.data(node)}")
         system.start()
         for key in keys:
             system.expect(key, 1)

@@ -222,7 +222,6 @@ TEST_P(service_engines, what_only_raft_can_do_is_refused_with_the_reason) {
   start<counting>();
   const tally::added first = add();
   EXPECT_THAT(get(client.untyped().change({change_type::remove, 2, ""}, 5s)).message(), HasSubstr("members are fixed"));
-  EXPECT_THAT(failure_of<system_error>(client.untyped().back_up("/backup", 5s)).what(), HasSubstr("only Raft"));
   EXPECT_THAT(get(client.untyped().transfer(2, 5s)).message(),
               HasSubstr(GetParam() == "shipping" ? "ok" : "takes no transfers"));
   EXPECT_EQ(add().session, first.session) << "a handover loses nothing";

@@ -37,6 +37,12 @@ bytes_view readable_front(const Mapping& mapped, bytes_view part) noexcept {
   return part;
 }
 
+/// Frees the memory of a part that has been read.
+template <class Mapping>
+void unload([[maybe_unused]] const Mapping& file, [[maybe_unused]] bytes_view piece) {
+  if constexpr (requires { file.unload(piece); }) file.unload(piece);
+}
+
 /// Maps and loads the first `length` bytes of `file`. Sets io_error if one of them cannot be read.
 template <class File>
 auto map_readable(const File& file, std::uint64_t length, error_code& ec) {

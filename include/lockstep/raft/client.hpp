@@ -28,7 +28,7 @@ class basic_client : public basic_group_client<Env> {
 
   /// Copies the state from any member into `directory`, on a connection of its own. The copy includes every command
   /// that was acknowledged before the call. It replaces an earlier backup there only once it is complete and durable.
-  /// restore_group() of raft/recover.hpp founds a group from it.
+  /// restore_group() of raft/recover.hpp founds a group from it. Both also work for a service under another engine.
   /// @param directory  is created if missing, but its parent must exist.
   /// @param limit  how long to try the members in turn. A member that has begun is not interrupted.
   /// @throws system_error: timed_out, with the last reason; invalid_argument (the directory holds a node, or another

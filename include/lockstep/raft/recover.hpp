@@ -1,4 +1,4 @@
-// Founds a new Raft group from one node's data or from a backup.
+// Founds a new group from one Raft node's data, or from a backup of any engine.
 #pragma once
 
 #include "lockstep/async/detail/close_on_failure.hpp"
@@ -11,6 +11,7 @@
 #include "lockstep/raft/refill_file.hpp"
 #include "lockstep/raft/snapshot_store.hpp"
 #include "lockstep/service/group_calls.hpp"
+#include "lockstep/state/detail/fixed_restore.hpp"
 #include "lockstep/state/detail/markers.hpp"
 #include "lockstep/state/group_id.hpp"
 #include "lockstep/storage/commit_file.hpp"
@@ -42,11 +43,12 @@ struct recovery_options {
   std::map<node_id, std::string> members;
   log_options log;  ///< the same as the node uses
   snapshot_options snapshots;
+  bool renames = false;  ///< restore_group() accepts a backup that names another cluster
 };
 
 /// What a newly founded group has, and what it may lack.
 struct recovered {
-  group_id group = 0;
+  group_id group = 0;             ///< 0: each voter restores, and the first leader draws the id
   index_t last = 0;               ///< the last record that the new group has
   index_t lacking = 0;            ///< if not 0, an unfinished repair still lacked records up to here
   std::vector<std::string> left;  ///< the old files, which the new group does not need
@@ -77,12 +79,15 @@ struct recovered {
 template <environment Env>
 awaitable<recovered> recover_group(Env& env, recovery_options options);
 
-/// Founds a new group from a directory that basic_client::back_up() has filled. The backup stays. A state on disk
-/// must be empty. After a crash, call it again.
-/// @param options  `directory` is created if missing, and must have no data of a group. With no `members`, the voters
-///   and their addresses are those of the backup's snapshot, and each of them restores that same backup.
-/// @throws system_error: invalid_argument (the backup is incomplete, or the directory has data), and as
-/// recover_group().
+/// Founds a new group from a directory that basic_client::back_up() has filled, under the engine of that backup. The
+/// backup stays. A state on disk must be empty. After a crash, call it again.
+///
+/// Each restore begins a history of its own, also the second one of the same backup.
+/// @param options  `directory` is created if missing, and must have no data of a group. With no `members`, each voter
+///   restores that same backup, and they start in any order. Under Raft the voters and their addresses are then those
+///   of the backup's snapshot. The other engines take no `members`.
+/// @throws system_error: invalid_argument (the backup is incomplete or names another cluster, or the directory has
+///   data), and as recover_group().
 /// Cancellation: as a crash. If the next call finds that the directory has data, the group is restored.
 template <environment Env>
 awaitable<recovered> restore_group(Env& env, std::string backup, recovery_options options);
@@ -90,11 +95,6 @@ awaitable<recovered> restore_group(Env& env, std::string backup, recovery_option
 // --- implementation
 
 namespace detail {
-
-struct LOCKSTEP_VISIBLE directory_has_data : system_error {
-  explicit directory_has_data(const std::string& directory)
-      : system_error(generic_error(std::errc::invalid_argument), directory + " has data already") {}
-};
 
 [[noreturn]] inline void refuse_recovery(const std::string& why) {
   throw system_error(generic_error(std::errc::invalid_argument), why);
@@ -353,11 +353,29 @@ awaitable<snapshot_info> examine_backup(Env& env, generation_files<Env>& backup)
   co_return found;
 }
 
+/// @return the engine of a backup that `options` may restore.
+template <environment Env>
+awaitable<lockstep::detail::way> check_backup_name(Env& env, const std::string& backup,
+                                                   const recovery_options& options) {
+  const auto name = read_backup_name(env, backup);
+  if (!name) co_return lockstep::detail::way::raft;
+  const std::string is = backup + " is a backup of " + name->text();
+  if (name->cluster != options.cluster && !options.renames) {
+    refuse_recovery(is + ", not of '" + options.cluster +
+                    "'. To restore it under that name, use lockstep-ctl's --force, or recovery_options::renames");
+  }
+  if (name->engine != lockstep::detail::way::raft && !options.members.empty()) {
+    refuse_recovery(is + ", whose members are fixed: restore it on each of them, without an address");
+  }
+  co_return name->engine;
+}
+
 }  // namespace detail
 
 template <environment Env>
 awaitable<recovered> recover_group(Env& env, recovery_options options) {
   const std::string& directory = options.directory;
+  lockstep::detail::directory_owner(env, directory, options.cluster, options.id).require(lockstep::detail::way::raft);
   if (!detail::has_entry(env, directory, hard_state_format::file_name)) {
     detail::refuse_recovery(directory + " is not a node directory: it has no file " +
                             std::string(hard_state_format::file_name));
@@ -393,14 +411,26 @@ awaitable<recovered> recover_group(Env& env, recovery_options options) {
 template <environment Env>
 awaitable<recovered> restore_group(Env& env, std::string backup, recovery_options options) {
   const std::string& directory = options.directory;
+  const lockstep::detail::way engine = co_await detail::check_backup_name(env, backup, options);
+  if (engine != lockstep::detail::way::raft) {
+    detail::fixed_restore<Env> restore(env, engine, detail::identity_of(options), directory);
+    const position at = co_await restore.run(backup, options.log);
+    recovered made;
+    made.last = at.index;
+    co_return made;
+  }
   detail::generation_files<Env> old(backup, 0);
   const snapshot_info newest = co_await detail::examine_backup(env, old);
-  group_id group = draw_group(env.random());
   const bool is_on_each_voter = options.members.empty();
+  const group_id group = is_on_each_voter ? 0 : draw_group(env.random());  // see state/group_id.hpp
   if (is_on_each_voter) {
-    group = draw_group(newest.id.checksum);  // the same on each voter
-    options.members = newest.config.addresses;
-    std::erase_if(options.members, [&](const auto& each) { return !newest.config.voters.contains(each.first); });
+    if (!old.snapshots->newest())
+      detail::refuse_recovery(backup + " is a log: restore it on one node, with an address");
+    options.members = detail::full_voters_of(newest.config);
+    if (!options.members.contains(options.id)) {
+      detail::refuse_recovery("node " + std::to_string(options.id) + " is no voter in " + backup +
+                              ". With an address, it founds a group of one");
+    }
   }
   configuration members = detail::founding_members(options);
   if (!is_on_each_voter) members = detail::with_one_voter(members, options.id);

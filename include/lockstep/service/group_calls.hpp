@@ -24,8 +24,8 @@
 //   L+8 operator         an operator_request (base/values.hpp)  the result of its method
 //   L+9 operator_backup  an operator_request                    a stream of items
 //
-// Outside Raft only the leader answers 101, 102 and L+13. Under a leader with followers any member takes 5, which may
-// have | forces u8 | after the node. A text after its `at` says why writes may be missing.
+// Outside Raft only the leader answers 101, 102, L+5 and L+13. Under a leader with followers any member takes 5, which
+// may have | forces u8 | after the node. A text after its `at` says why writes may be missing.
 //
 // L is 0x4c530000, which leaves the small numbers to programs. A shape is the text of
 // service/service_shape.hpp.
@@ -38,10 +38,11 @@
 // A batch has up to 1,024 requests of propose (commands only), read or stale_read. Its items, joined, are the result
 // in service/batch_format.hpp. A member of an older release answers unknown_method.
 //
-// The first item of a backup is | at | size u64 | checksum u64 | group u32 | log time u64 | skipped u64 |. The others
-// are the bytes of that snapshot's file after the skipped ones. With size 0 they are the encoded records of the log,
-// after the skipped ones and up to `at`. After a broken transfer the client states in that form what it has. A member
-// that cannot continue from there skips nothing, and an older release leaves the field out.
+// The first item of a backup is | at | size u64 | checksum u64 | group u32 | log time u64 | skipped u64 |, and then
+// | engine u8 | cluster (text) |. The others are the bytes of that snapshot's file after the skipped ones. With size 0
+// they are the encoded records of the log, after the skipped ones and up to `at`. After a broken transfer the client
+// states in that form what it has. A member that cannot continue from there skips nothing. Older releases leave out
+// the last fields.
 //
 // A program may serve its own methods under other numbers.
 #pragma once

@@ -8,12 +8,16 @@
 //
 // Each node keeps the number once that record is committed (raft/hard_state_file.hpp), snapshots carry it
 // (raft/snapshot_format.hpp), and members exchange it (raft/codec.hpp).
+//
+// Voters that have each restored one backup cannot agree on a random id, so they leave it to their first leader too.
+// Until then they must not follow a member of another group. So the upper bits of that id come from the backup.
 #pragma once
 
 #include "lockstep/base/bytes.hpp"
 #include "lockstep/base/checksum.hpp"
 #include "lockstep/base/detail/replicated.hpp"
 #include "lockstep/base/endian.hpp"
+#include "lockstep/base/ids.hpp"
 #include "lockstep/quorum/id_set.hpp"
 
 #include <array>
@@ -31,6 +35,18 @@ constexpr group_id draw_group(std::uint64_t random) noexcept {
   const auto drawn = static_cast<group_id>(random ^ random >> 32);
   return drawn == 0 ? 1 : drawn;
 }
+
+namespace detail {
+/// Replaces the upper 12 bits of `drawn` by those of all groups that are restored from a snapshot at `from`.
+inline group_id marked_as_restored(group_id drawn, const position& from) noexcept {
+  constexpr group_id random_bits = (group_id{1} << 20) - 1;
+  std::array<std::byte, 16> bytes;
+  store_le(bytes.data(), from.epoch);
+  store_le(bytes.data() + 8, from.index);
+  const auto mark = static_cast<group_id>(xxh3_64(bytes)) & ~random_bits;
+  return (mark == 0 ? ~random_bits : mark) | (drawn & random_bits);
+}
+}  // namespace detail
 
 /// Returns the human-readable form, such as "3f2a91c7".
 inline std::string name_of(group_id group) {

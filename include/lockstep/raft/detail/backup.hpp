@@ -1,4 +1,4 @@
-// The client's side of a backup: see basic_client::back_up(). docs/formats.md has the directory's layout.
+// The client's side of a backup, under each engine: see basic_client::back_up(). docs/formats.md has the layout.
 #pragma once
 
 #include "lockstep/async/detail/close_on_failure.hpp"
@@ -10,6 +10,7 @@
 #include "lockstep/raft/snapshot_store.hpp"
 #include "lockstep/rpc/client.hpp"
 #include "lockstep/service/group_calls.hpp"
+#include "lockstep/state/detail/backup_format.hpp"
 #include "lockstep/storage/commit_file.hpp"
 
 #include <algorithm>
@@ -20,35 +21,7 @@
 
 namespace lockstep::raft::detail {
 
-/// The first item of backup_method. As its arguments, it says what a broken transfer has delivered.
-struct backup_head {
-  snapshot_id id;
-  group_id group = 0;
-  std::uint64_t log_time = 0;
-  std::uint64_t skipped = 0;  ///< bytes of the snapshot, or records of the log, that the client has already
-
-  [[nodiscard]] bool is_of_log() const noexcept { return id.bytes == 0; }
-
-  [[nodiscard]] byte_buffer encode() const {
-    byte_buffer to;
-    field_writer(to).at(id.at).number(id.bytes).number(id.checksum).number(group).number(log_time).number(skipped);
-    return to;
-  }
-  static backup_head decode(bytes_view bytes) {
-    field_reader from(bytes);
-    backup_head head;
-    head.id.at = from.at();
-    head.id.bytes = from.number<std::uint64_t>();
-    head.id.checksum = from.number<std::uint64_t>();
-    head.group = from.number<group_id>();
-    head.log_time = from.number<std::uint64_t>();
-    if (!from.good()) throw system_error(errc::malformed, "cannot decode the head of a backup");
-    const auto count = from.number<std::uint64_t>();
-    if (from.good()) head.skipped = count;  // earlier releases send none
-    return head;
-  }
-  static backup_head of_request(bytes_view arguments) { return arguments.empty() ? backup_head() : decode(arguments); }
-};
+inline snapshot_id snapshot_id_of(const backup_head& head) { return {head.at, head.bytes, head.checksum}; }
 
 /// Makes one backup. Thread safety: none.
 template <environment Env>
@@ -118,8 +91,10 @@ class backup_taker {
     lock_ = lock_node_directory(env_, directory_);
     error_code ec;
     const std::vector<std::string> names = env_.list(directory_, ec);
-    if (std::find(names.begin(), names.end(), hard_state_format::file_name) != names.end()) refuse("a node");
-    has_log_ = std::find(names.begin(), names.end(), "log") != names.end();
+    const auto has = [&names](std::string_view name) { return std::count(names.begin(), names.end(), name) != 0; };
+    if (has(hard_state_format::file_name) || has("order") || has("identity")) refuse("a node");
+    has_log_ = has("log");
+    name_ = read_backup_name(env_, directory_);
     if (!ec) time_.emplace(env_, file_paths::join(directory_, commit_format::file_name));
     if (!ec) ec = co_await env_.sync_directory(directory_, sync_on::disk_thread);
     if (!ec) ec = co_await env_.sync_directory(file_paths::parent(directory_), sync_on::disk_thread);
@@ -133,18 +108,24 @@ class backup_taker {
     if (!item) co_return std::nullopt;
     const backup_head head = backup_head::decode(*item);
     const std::optional<snapshot_info> old = store_->newest();
-    if (head.is_of_log() ? old.has_value() : has_log_) refuse(foreign_backup);
+    const bool is_of_raft = head.name.engine == lockstep::detail::way::raft;
+    if (name_ && (head.is_named ? !name_->is_same_group(head.name) : name_->engine != head.name.engine)) {
+      refuse(foreign_backup + (", " + name_->text()));
+    }
+    if (head.is_of_log() || !is_of_raft ? old.has_value() : has_log_) refuse(foreign_backup);
     if (head.skipped != 0) {
-      const bool continues = head.skipped == delivered_.skipped && (head.is_of_log() || head.id == delivered_.id);
+      const bool continues =
+          head.skipped == delivered_.skipped && (head.is_of_log() || head.is_same_snapshot(delivered_));
       if (!continues) throw system_error(errc::malformed, "the member continues another backup");
       furthest_ = head.skipped;
     }
     if (head.is_of_log()) co_return co_await receive_log(items, head);
-    if (old && ((old->group != head.group && old->group != 0) || old->id.at.index > head.id.at.index)) {
+    if (!is_of_raft) co_return co_await receive_state(items, head);
+    if (old && ((old->group != head.name.group && old->group != 0) || old->id.at.index > head.at.index)) {
       refuse(foreign_backup);
     }
     if (head.skipped == 0) file_.reset();
-    if (!file_) file_ = co_await store_->receive(head.id);
+    if (!file_) file_ = co_await store_->receive(snapshot_id_of(head));
     delivered_ = head;
     for (std::uint64_t& end = delivered_.skipped; !file_->complete();) {
       item = co_await items.next();
@@ -159,8 +140,49 @@ class backup_taker {
     co_return stored;
   }
 
+  // Outside Raft the snapshot is one file, with one check at its end.
+  awaitable<std::optional<snapshot_info>> receive_state(basic_rpc_stream<Env>& items, const backup_head& head) {
+    const std::string path = file_paths::join(directory_, backup_format::state_file);
+    const std::string temporary = path + ".tmp";
+    if (has_log_) refuse(foreign_backup);
+    if (const auto old = map_file(env_, path)) {
+      const bytes_view front = old->bytes().first(std::min<std::size_t>(old->bytes().size(), 32));
+      const position older = position_of_state(lockstep::detail::readable_front(*old, front));
+      if (older.index > head.at.index) refuse("a backup with more records than this group has");
+    }
+    if (head.skipped == 0) state_ = std::make_unique<basic_new_file<Env>>(env_, temporary);
+    delivered_ = head;
+    while (delivered_.skipped < head.bytes) {
+      const std::optional<bytes_view> item = co_await items.next();
+      if (!item) co_return std::nullopt;
+      delivered_.skipped += item->size();
+      furthest_ = std::max(furthest_, delivered_.skipped);
+      co_await state_->write(*item);
+    }
+    co_await state_->flush();
+    const auto received = map_file(env_, temporary);
+    if (!received) throw system_error(errc::corrupt, temporary + " has been removed");
+    const bool is_intact = co_await ends_with_its_check(*received);
+    if (!is_intact) throw system_error(errc::corrupt, temporary + " does not match its check");
+    co_await note(head);
+    state_->rename(path);
+    co_await sync_names(env_, directory_);
+    co_return info_of(head);
+  }
+
+  static snapshot_info info_of(const backup_head& head) {
+    snapshot_info stored;
+    stored.id = snapshot_id_of(head);
+    stored.group = head.name.group;
+    return stored;
+  }
+
+  // Precedes the step that completes the backup.
   awaitable<void> note(const backup_head& head) {
-    time_->note(head.id.at, head.log_time);
+    if (head.is_named && (!name_ || name_->group == 0)) {
+      co_await write_backup_name(env_, directory_, head.name);
+    }
+    time_->note(head.at, head.log_time);
     const error_code ec = co_await time_->sync();
     if (ec) throw system_error(ec, "cannot sync " + file_paths::join(directory_, commit_format::file_name));
   }
@@ -171,17 +193,14 @@ class backup_taker {
     const auto opened = co_await basic_append_log<Env>::open(env_, path);
     if (!opened.log) throw system_error(errc::corrupt, path + ": " + opened.report.reason);
     position received = opened.log->position_at(head.skipped).value_or(opened.log->base());
-    co_await lockstep::detail::close_on_failure(extend(*opened.log, items, head.id.at, received), opened.log->close());
+    co_await lockstep::detail::close_on_failure(extend(*opened.log, items, head.at, received), opened.log->close());
     co_await opened.log->close();
     delivered_ = backup_head();
-    delivered_.id.at = received;
+    delivered_.at = received;
     delivered_.skipped = received.index;
-    if (received != head.id.at) co_return std::nullopt;
+    if (received != head.at) co_return std::nullopt;
     co_await note(head);
-    snapshot_info stored;
-    stored.id = head.id;
-    stored.group = head.group;
-    co_return stored;
+    co_return info_of(head);
   }
 
   awaitable<void> extend(basic_append_log<Env>& log, basic_rpc_stream<Env>& items, position end, position& received) {
@@ -215,7 +234,9 @@ class backup_taker {
   std::optional<basic_commit_file<Env>> time_;
   std::unique_ptr<basic_snapshot_store<Env>> store_;
   std::unique_ptr<typename basic_snapshot_store<Env>::receiver> file_;
-  backup_head delivered_;  // by the last attempt
+  std::unique_ptr<basic_new_file<Env>> state_;
+  std::optional<backup_name> name_;  // of the earlier backup in the directory
+  backup_head delivered_;            // by the last attempt
 };
 
 }  // namespace lockstep::raft::detail

@@ -4,6 +4,7 @@
 
 #include "lockstep/async/close_once.hpp"
 #include "lockstep/sequencer/state_options.hpp"
+#include "lockstep/service/group_calls.hpp"
 #include "lockstep/state/detail/fixed_ordering.hpp"
 #include "lockstep/storage/detail/directory_owner.hpp"
 
@@ -101,6 +102,17 @@ class ordering final : public lockstep::detail::fixed_ordering<Env>, receiver, s
   awaitable<replicated::group_answer> take_lead(bool /*forces*/, time_point /*deadline*/) override {
     if (member_->leads()) co_return replicated::group_answer();
     co_return replicated::detail::refused_answer("the sequencer elects its leader by itself, and takes no transfers");
+  }
+
+  [[nodiscard]] lockstep::detail::way engine() const noexcept override { return lockstep::detail::way::sequencer; }
+  [[nodiscard]] byte_buffer head_of_successor(bytes_view head, const position& /*first*/) const override {
+    byte_buffer same;
+    same.append(head);
+    return same;
+  }
+  // No member leads the epoch of the restore.
+  [[nodiscard]] bool is_just_restored() const override {
+    return at().epoch != 0 && at().epoch % replicated::terms_per_history == 0;
   }
 
   [[nodiscard]] position at() const override { return parts_.at(); }

@@ -4,6 +4,7 @@
 // A leader is established by its first record. That is empty, unless it begins a history (history_record.hpp).
 #pragma once
 
+#include "lockstep/service/detail/fixed_backup.hpp"
 #include "lockstep/service/detail/fixed_rounds.hpp"
 #include "lockstep/service/detail/history_machine.hpp"
 #include "lockstep/service/detail/keepalives.hpp"
@@ -66,6 +67,8 @@ class fixed_engine final : public basic_engine<Env>, keepalive_log {
   void serve_operators(rpc_service& calls);
   awaitable<group_answer> snapshot(duration limit);
   awaitable<group_answer> check_state(duration limit);
+  /// Call it after a read barrier.
+  awaitable<void> send_backup(bytes_view arguments, rpc_item_writer& out);
 
  private:
   using room_claim = typename lockstep::detail::room_keeper<Env>::claim;
@@ -105,6 +108,7 @@ class fixed_engine final : public basic_engine<Env>, keepalive_log {
   awaitable<group_answer> take_lead(bool forces, time_point deadline);
   [[nodiscard]] bool must_seal() const;
   awaitable<void> seal_upgrade();
+  awaitable<void> take_snapshot_for_backup();
   awaitable<group_answer> transfer(bytes_view arguments, time_point deadline);
   awaitable<void> let_log_arrive(node_id successor, time_point deadline);
   awaitable<group_answer> forward_transfer(node_id to, bytes_view arguments, time_point deadline);
@@ -125,7 +129,7 @@ class fixed_engine final : public basic_engine<Env>, keepalive_log {
   member_keepalives<Env> keepalives_{env_, *this, *this, machine_};
   std::uint64_t prepared_in_ = 0, established_in_ = 0;  // tenures
   bool is_preparing_ = false;
-  bool was_restored_ = false;  // an operator has said so, and no history has begun since
+  bool was_restored_ = false;  // to copies of the directories: an operator has said so, and no history has begun since
   bool is_sealing_ = false;
   bool has_stopped_ = false;
   bool is_awaited_ = false;

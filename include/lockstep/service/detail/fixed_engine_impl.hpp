@@ -105,6 +105,8 @@ engine_status fixed_engine<Env>::status() const {
   made.owes_first_record = !has_stopped_ && owes_first_record(now);
   made.may_lack_records =
       made.owes_first_record && (was_restored_ || (!ordering_->has_written() && ordering_->may_lack_records()));
+  made.has_predecessor = made.owes_first_record && ordering_->is_just_restored();
+  made.may_lack_records = made.may_lack_records || made.has_predecessor;
   made.has_stopped = has_stopped_;
   made.announcements = parts_->facts().announcements();
   return made;
@@ -270,10 +272,51 @@ void fixed_engine<Env>::serve_operators(rpc_service& calls) {
     if (done.outcome_unknown) co_return out.fail(refused_unknown, "not every member has reported its state in time");
     reply_with(done, out);
   });
-  calls.on_stream(backup_method, [](const rpc_request&, rpc_item_writer&) -> awaitable<void> {
-    throw rpc_error(refused_request, "only Raft takes backups: copy the directories, as docs/engines.md describes");
-    co_return;
-  });
+}
+
+template <environment Env>
+awaitable<void> fixed_engine<Env>::send_backup(bytes_view arguments, rpc_item_writer& out) {
+  const backup_head delivered = backup_head::of_request(arguments);
+  if (!delivered.is_named) throw rpc_error(refused_request, "this client takes only Raft's backups: upgrade it");
+  if (snapshots().options().read_own_format) {
+    throw rpc_error(refused_request, "a backup needs snapshots without compaction_options::read_own_format");
+  }
+  const std::uint64_t tenure = ordering_->role().tenure;
+  for (bool may_resume = delivered.skipped != 0;; may_resume = false) {
+    if (!may_resume) co_await take_snapshot_for_backup();
+    // A deposed leader may have rolled records back.
+    if (!leads_in(tenure)) throw rpc_error(refused_not_leader, "this node does not lead");
+    if (parts_->state().is_disputed()) throw rpc_error(refused_diverged, parts_->state().difference());
+    backup_head head;
+    head.name = {ordering_->engine(), stable_group(*machine_.table), cluster_};
+    head.log_time = parts_->clock().read(env_.now());
+    fixed_backup<Env> backup(env_, *ordering_);
+    const bool is_intact = co_await backup.examine(head);
+    if (!is_intact) {
+      snapshots().suspect();
+      if (may_resume) continue;
+      throw rpc_error(refused_unknown, "this node's snapshot is damaged");
+    }
+    if (may_resume && !head.is_same_snapshot(delivered)) continue;
+    if (may_resume) head.skipped = delivered.skipped;
+    co_return co_await backup.send(head, out);
+  }
+}
+
+template <environment Env>
+awaitable<void> fixed_engine<Env>::take_snapshot_for_backup() {
+  const gate::holder inside(callers_);
+  co_await parts_->state().compare_if_idle(10 * poll_period);
+  const index_t wanted = parts_->at().index;
+  parts_->room().renew_allowance();
+  while (status().is_established && snapshots().at().index < wanted) {
+    if (const auto& failure = snapshots().failure()) {
+      throw rpc_error(refused_unknown, std::string("cannot take a snapshot: ") + failure->what());
+    }
+    (void)snapshots().request(wanted);
+    (void)co_await changed(env_.now() + poll_period);
+  }
+  if (!status().is_established) throw rpc_error(refused_not_leader, "this node does not lead");
 }
 
 template <environment Env>
@@ -334,7 +377,7 @@ awaitable<void> fixed_engine<Env>::answer_transfer(const rpc_request& in, rpc_re
   reply_with(done, out);
 }
 
-// Force on a leader that keeps its term means that its whole group has gone back to a backup.
+// Force on a leader that keeps its term means that its whole group has gone back to copies of its directories.
 template <environment Env>
 awaitable<group_answer> fixed_engine<Env>::take_lead(bool forces, time_point deadline) {
   const std::uint64_t tenure = ordering_->role().tenure;
@@ -383,7 +426,8 @@ member_view fixed_engine<Env>::view() {
   const engine_status now = status();
   std::string why = has_stopped_ ? "this node is closed" : ordering_->not_ready();
   if (why.empty() && now.leader == id_ && !now.is_established) why = "this node begins to lead";
-  return {id_, stable_group(*machine_.table), now.leader == id_, true, now.term, parts_->at().index, std::move(why)};
+  const group_id group = ordering_->is_just_restored() ? 0 : stable_group(*machine_.table);  // its leader draws one
+  return {id_, group, now.leader == id_, true, now.term, parts_->at().index, std::move(why)};
 }
 
 template <environment Env>

@@ -43,6 +43,14 @@ class fixed_member : member_sessions<Machine>, public basic_serving_member<Env> 
         basic_serving_member<Env>(env, with, std::make_unique<fixed_engine<Env>>(env, options, with, wrapped::access),
                                   wrapped::access) {
     own().serve_operators(this->service());
+    this->service().on_stream(backup_method,
+                              [this](const rpc_request& in, rpc_item_writer& out) { return answer_backup(in, out); });
+  }
+
+  awaitable<void> answer_backup(const rpc_request& in, rpc_item_writer& out) {
+    this->check_operator(in);
+    co_await this->catch_up();
+    co_await own().send_backup(in.arguments, out);
   }
 
   [[nodiscard]] fixed_engine<Env>& own() const noexcept { return static_cast<fixed_engine<Env>&>(this->engine()); }

@@ -49,6 +49,20 @@ class machine_state final : public state {
     return parts_.clear();
   }
 
+  /// The last leader founds another database, as if the record `first` were its claim. It may do so at another address.
+  static byte_buffer head_of_successor(bytes_view encoded, const position& first) {
+    std::optional<head> made = read_value<head>(encoded);
+    if (!made) throw system_error(errc::corrupt, "the head of the snapshot");
+    made->leaders.latest = {(xxh3_64(encoded) ^ first.chain) | 1, first.epoch, made->leaders.latest.leader, {}};
+    made->leaders.epochs = {first};
+    return value_bytes(*made);
+  }
+  /// Whether only claims follow such a head. Any other lineage begins with record 1.
+  [[nodiscard]] bool is_just_restored() const {
+    const std::vector<position>& claims = head_.leaders.epochs;
+    return !claims.empty() && claims.front().index > 1 && claims.front().index + claims.size() == at().index + 1;
+  }
+
  private:
   struct head {
     lineage leaders;

@@ -56,6 +56,12 @@ class ordering final : public lockstep::detail::fixed_ordering<Env>, basic_progr
   /// See basic_member::keep_leading().
   awaitable<void> keep_leading();
 
+  [[nodiscard]] lockstep::detail::way engine() const noexcept override { return lockstep::detail::way::shipping; }
+  [[nodiscard]] byte_buffer head_of_successor(bytes_view head, const position& first) const override {
+    return machine_state<Env>::head_of_successor(head, first);
+  }
+  [[nodiscard]] bool is_just_restored() const override { return state_.is_just_restored(); }
+
   [[nodiscard]] basic_node<Env>& node() noexcept { return node_; }
   [[nodiscard]] basic_rpc_client<Env>& connection_to_leader() { return this->peer_at(node_.leader_address()); }
 

@@ -4,6 +4,7 @@
 
 #include "lockstep/state/detail/member_parts.hpp"
 #include "lockstep/state/log_role.hpp"
+#include "lockstep/storage/detail/directory_owner.hpp"
 
 namespace lockstep::detail {
 
@@ -45,6 +46,14 @@ class fixed_ordering {
   [[nodiscard]] virtual bool is_receiving(node_id /*successor*/, index_t /*record*/) { return false; }
   /// @return as its result, why writes may be missing.
   virtual awaitable<replicated::group_answer> take_lead(bool forces, time_point deadline) = 0;
+
+  // --- backups
+
+  [[nodiscard]] virtual way engine() const noexcept = 0;
+  /// The engine's head of a snapshot, for a group that begins with that snapshot at `first`. The same on each call.
+  [[nodiscard]] virtual byte_buffer head_of_successor(bytes_view head, const position& first) const = 0;
+  /// Whether the state is that of a restored backup, without any command after it.
+  [[nodiscard]] virtual bool is_just_restored() const = 0;
 };
 
 }  // namespace lockstep::detail

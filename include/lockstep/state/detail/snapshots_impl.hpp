@@ -11,10 +11,6 @@ namespace detail {
 inline bool is_damage(const system_error& error) {
   return error.code() == errc::corrupt || error.code() == errc::truncated;
 }
-template <class Mapping>
-void unload([[maybe_unused]] const Mapping& file, [[maybe_unused]] bytes_view piece) {
-  if constexpr (requires { file.unload(piece); }) file.unload(piece);
-}
 /// Loads all that a snapshot_reader may take from `next` on before it pauses again, and a checksum after that.
 template <class Mapping>
 void load_ahead(const Mapping& file, const std::byte* next) {

@@ -28,6 +28,23 @@ struct state_layout<identity_only<Magic, Words>> {
   static bool may_follow(const state&, const state&) noexcept { return true; }
 };
 
+/// The sequencer's hard state of a member that has the whole order of `epoch`, and knows no leader of it.
+struct accepted_order {
+  epoch_t epoch = 0;
+};
+
+template <>
+struct state_layout<accepted_order> {
+  using words = std::array<std::uint64_t, 3>;
+  static constexpr std::uint64_t magic = 0x31545351'4b434f4c;  // "LOCKQST1"
+
+  static words encode(const accepted_order& state) noexcept { return {state.epoch, 0, state.epoch}; }
+  static accepted_order decode(const words& fields) noexcept { return {fields[0]}; }
+  static bool may_follow(const accepted_order& next, const accepted_order& now) noexcept {
+    return next.epoch >= now.epoch;
+  }
+};
+
 }  // namespace lockstep::node_storage
 
 namespace lockstep::detail {
@@ -43,7 +60,12 @@ std::optional<node_storage::node_identity> read_identity(Env& env, const std::st
   return found ? std::optional(found->identity) : std::nullopt;
 }
 
+/// Backups store the numbers.
 enum class way : std::uint8_t { raft, sequencer, shipping };
+
+inline const char* name_of(way owner) {
+  return owner == way::raft ? "Raft" : owner == way::sequencer ? "the sequencer" : "a leader with followers";
+}
 
 template <environment Env>
 class directory_owner {
@@ -83,14 +105,28 @@ class directory_owner {
     (void)co_await file::open(env_, folder, identity_);
   }
 
+  /// Whether any way has written the directory.
+  [[nodiscard]] bool is_used() const {
+    return has_files_of(way::raft) || has_files_of(way::sequencer) || has_files_of(way::shipping);
+  }
+  /// Writes the state file of a member outside Raft, whose restored log ends in `epoch`. The caller holds the lock.
+  awaitable<void> claim_after_restore(way own, epoch_t epoch) const {
+    using node_storage::accepted_order;
+    using node_storage::basic_state_file;
+    if (own == way::shipping) {
+      (void)co_await basic_state_file<Env, shipping_state>::open(env_, path("identity"), identity_);
+      co_return;
+    }
+    const auto hard = co_await basic_state_file<Env, accepted_order>::open(env_, path("order"), identity_);
+    const accepted_order restored{epoch};
+    if (hard->state().epoch < epoch) co_await hard->write(restored);
+  }
+
  private:
   using raft_state = node_storage::identity_only<0x31545348'4b434f4c, 2>;       // "LOCKHST1"
   using sequencer_state = node_storage::identity_only<0x31545351'4b434f4c, 3>;  // "LOCKQST1"
   using shipping_state = node_storage::identity_only<0x31504853'4b434f4c, 2>;   // "LOCKSHP1"
 
-  static const char* name_of(way owner) {
-    return owner == way::raft ? "Raft" : owner == way::sequencer ? "the sequencer" : "a leader with followers";
-  }
   [[nodiscard]] std::string path(std::string_view name) const { return file_paths::join(directory_, name); }
 
   [[nodiscard]] bool has_any(const std::string& folder, std::initializer_list<std::string_view> wanted) const {

@@ -84,6 +84,11 @@ awaitable<group_answer> execute_transfer(basic_node_base<Env>& node, bytes_view 
 
 // --- backups
 
+template <environment Env>
+backup_name backup_name_of(const basic_node_base<Env>& node, group_id group) {
+  return {lockstep::detail::way::raft, group, node.options().cluster};
+}
+
 /// A snapshot on its way to a client. It no longer needs its node.
 template <environment Env>
 class outgoing_backup {
@@ -91,19 +96,23 @@ class outgoing_backup {
   explicit outgoing_backup(bytes_view arguments) : head_(backup_head::of_request(arguments)) {}
 
   awaitable<void> open(basic_node_base<Env>& node) {
-    if (head_.skipped != 0) file_ = node.reopen_snapshot(head_.id);
-    if (file_) co_return;
-    head_.skipped = 0;
-    file_ = co_await node.open_snapshot(head_.log_time);
-    head_.id = file_->info().id;
-    head_.group = file_->info().group;
+    if (head_.skipped != 0) file_ = node.reopen_snapshot(snapshot_id_of(head_));
+    if (!file_) {
+      head_.skipped = 0;
+      file_ = co_await node.open_snapshot(head_.log_time);
+    }
+    const snapshot_id id = file_->info().id;
+    head_.at = id.at;
+    head_.bytes = id.bytes;
+    head_.checksum = id.checksum;
+    head_.name = backup_name_of(node, file_->info().group);
   }
 
   awaitable<void> send(rpc_item_writer& out) {
     const byte_buffer first = head_.encode();
     co_await out.write(first.view());
     const asio::any_io_executor executor = co_await this_coro::executor;
-    for (std::uint64_t offset = head_.skipped; offset < head_.id.bytes;) {
+    for (std::uint64_t offset = head_.skipped; offset < head_.bytes;) {
       const bytes_view next = file_->chunk(offset);
       offset += next.size();
       co_await out.write(next);
@@ -121,18 +130,18 @@ template <environment Env>
 awaitable<void> send_log_as_backup(basic_node_base<Env>& node, bytes_view arguments, rpc_item_writer& out) {
   constexpr std::size_t item_bytes = std::size_t{64} << 10;
   backup_head head;
-  head.id.at = node.log().position_at(node.applied()).value_or(position());
-  head.group = node.core().group();
-  const position delivered = backup_head::of_request(arguments).id.at;
-  if (delivered.index <= head.id.at.index && node.log().position_at(delivered.index) == delivered) {
+  head.at = node.log().position_at(node.applied()).value_or(position());
+  head.name = backup_name_of(node, node.core().group());
+  const position delivered = backup_head::of_request(arguments).at;
+  if (delivered.index <= head.at.index && node.log().position_at(delivered.index) == delivered) {
     head.skipped = delivered.index;
   }
   const byte_buffer first = head.encode();
   co_await out.write(first.view());
   const asio::any_io_executor executor = co_await this_coro::executor;
   typename basic_append_log<Env>::read_place place;
-  for (place.next = head.skipped + 1; place.next <= head.id.at.index;) {
-    const record_batch next = node.log().read_unverified(place, item_bytes, visibility::staged).up_to(head.id.at.index);
+  for (place.next = head.skipped + 1; place.next <= head.at.index;) {
+    const record_batch next = node.log().read_unverified(place, item_bytes, visibility::staged).up_to(head.at.index);
     co_await out.write(next.bytes());
     co_await asio::post(executor, use_awaitable);
   }

@@ -9,6 +9,7 @@
 #include "lockstep/raft/detail/node/callers.hpp"
 #include "lockstep/raft/detail/node/health.hpp"
 #include "lockstep/raft/detail/node/storage.hpp"
+#include "lockstep/service/group_calls.hpp"
 #include "lockstep/state/detail/markers.hpp"
 #include "lockstep/state/detail/peer_facts.hpp"
 
@@ -180,7 +181,14 @@ class node_context {
   /// The id that this node announces: the committed one, or the one in its log if it leads. Otherwise 0.
   [[nodiscard]] group_id group() const { return core_->group_is_certain() || leads() ? core_->group() : 0; }
   [[nodiscard]] bool is_other_group(group_id other) const {
-    return other != 0 && core_->group_is_certain() && other != core_->group();
+    if (other == 0) return false;
+    if (core_->group_is_certain()) return other != core_->group();
+    return is_restored_without_id() && other != marked_as_restored(other, log().base());
+  }
+  /// Whether each voter has restored a backup, and this node has not stored the id that their first leader draws.
+  [[nodiscard]] bool is_restored_without_id() const {
+    return storage_.hard().identity().group == 0 && storage_.hard().state().term >= terms_per_history &&
+           storage_.repair().generation != 0 && log().base().index != 0;
   }
   [[nodiscard]] bool must_store_group() const {
     return core_->group_is_certain() && core_->group() != storage_.hard().identity().group;
@@ -230,6 +238,7 @@ void node_context<Env>::start_core(stored_state stored) {
   core_options settings = options_.core;
   settings.seed = env_.random();
   settings.new_group = draw_group(env_.random());
+  if (is_restored_without_id()) settings.new_group = marked_as_restored(settings.new_group, log().base());
   settings.must_refill = 0;
   // Only an earlier release's repair knows how much is missing.
   const bool needs_leader = markers_.why_waiting() != because::nothing || storage_.repair().needs_leader;

@@ -117,10 +117,10 @@ void node_links<Env>::on_group_notice(remote& peer, connection& via, const frame
     admission_.on_notice(*notice);
     return node_.notify_changed();
   }
+  const std::string own = node_.core().group_is_certain() ? "group " + name_of(node_.core().group()) : "a restored one";
   refuse(peer, via, errc::wrong_cluster,
-         sender + " belongs to group " + name_of(notice->group) + ", and node " + std::to_string(node_.id()) +
-             " to group " + name_of(node_.core().group()) +
-             ": they were founded apart, and their data cannot be merged");
+         sender + " belongs to group " + name_of(notice->group) + ", and node " + std::to_string(node_.id()) + " to " +
+             own + ": they were founded apart, and their data cannot be merged");
 }
 
 template <environment Env>

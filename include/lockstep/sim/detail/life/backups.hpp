@@ -1,4 +1,4 @@
-// Raft's backup and restore, as steps of a group's life. They are templates, so that other engines do not compile them.
+// Backup and restore, as steps of a group's life. They are templates, so that only their callers compile them.
 #pragma once
 
 #include "lockstep/raft/recover.hpp"
