@@ -101,6 +101,8 @@ std::vector<procedure> procedures() {
       {"measured burst", measure_burst, each_engine, when_healthy, always, 2},
       {"long record", send_long_record, each_engine, when_healthy, has_three_voters},
       {"full disks", fill_all_disks, each_engine, when_healthy, always},
+      {"backup", back_up, each_engine, at_any_time, always},
+      {"restore on each", restore_on_each_voter, each_engine, when_healthy, has_only_voters, 2},
 
       {"add", add_member, raft_only, at_any_time, has_room},
       {"grow", grow, raft_only, at_any_time, is_small},
@@ -110,9 +112,7 @@ std::vector<procedure> procedures() {
       {"outsider returns", revive_outsider, raft_only, at_any_time, has_outsider, 2},
       {"move one", move_one, raft_only, when_healthy, always},
       {"move all", move_all, raft_only, when_healthy, always},
-      {"backup", back_up, raft_only, at_any_time, always},
       {"restore", restore, raft_only, with_margin, always},
-      {"restore on each", restore_on_each_voter, raft_only, when_healthy, has_only_voters, 1, repeated_restore},
       {"recover", recover, raft_only, when_healthy, has_survivor},
       {"damage", damage, raft_only, when_healthy, has_three_voters, 3},
       {"damage and lag", damage_beside_laggard, raft_only, when_healthy, has_three_voters, 2},

@@ -1,4 +1,4 @@
-// The procedures of `lifetime` that found the group anew: from a backup or a survivor. See docs/raft-operations.md.
+// The procedures of `lifetime` that found the group anew: from a backup or a survivor. See docs/backups.md.
 #pragma once
 
 #include "members.hpp"
@@ -40,7 +40,8 @@ inline void back_up(site& in) {
 }
 
 /// Ends the old group, and keeps the clients away from the machines until admit_clients().
-inline void close_site(site& in) {
+/// @param begins_history  by itself; copies of directories do not, and may lack keepalives.
+inline void close_site(site& in, bool begins_history = false) {
   const site::machines all = in.those([](const machine&) { return true; });
   in.run.tell("  all machines stop");
   for (machine* each : all) each->kill();
@@ -52,8 +53,7 @@ inline void close_site(site& in) {
   in.pass(100ms);
   for (sim::node* client : in.users.hosts()) net.isolate(*client);
   if (in.random.chance(0.3)) in.pass_long_time(up_to(in.random, 5h));
-  if (in.kind != engine::raft)
-    in.pass(clients::short_expiry);  // the copies may lack keepalives, and begin no history themselves
+  if (in.kind != engine::raft && !begins_history) in.pass(clients::short_expiry);
   in.last_image.reset();
   in.made.begin_era();
 }
@@ -136,23 +136,36 @@ inline void restore(site& in) {
   reopen(in, heir, chosen.promised);
 }
 
-inline void restore_on_each_voter(site& in) {
-  const auto fits = [&in](const backup& it) {
-    return it.voters == addresses_of(in, in.member_ids) &&
-           (!it.was_restored_by_all || in.open == open_fault::repeated_restore);
-  };
-  if (std::none_of(in.backups.begin(), in.backups.end(), fits)) back_up(in);
-  backup& chosen = *std::find_if(in.backups.begin(), in.backups.end(), fits);
-  chosen.was_restored_by_all = true;
+/// The members start in any order, and some of them late.
+inline void restore_each(site& in, const backup& chosen) {
   in.dawdle(5s);
-  close_site(in);
+  close_site(in, /*begins_history=*/true);
   in.current.oldest = std::min(in.current.oldest, chosen.version);
   raft::recovery_options options;
   options.log = in.with.node.log;
   for (machine* each : in.outsiders()) in.wipe(*each);
   for (machine* each : in.members()) life::restore_backup(in, *each, chosen.files, options, draw_interruption(in));
-  for (machine* each : in.members()) in.start(*each);
+  for (machine* each : in.members()) {
+    in.start(*each);
+    if (in.random.chance(0.3)) in.dawdle(15s);
+  }
   admit_clients(in, chosen.promised);
+}
+
+inline void restore_on_each_voter(site& in) {
+  // Outside Raft a backup has no addresses.
+  const auto fits = [&in](const backup& it) {
+    return in.kind != engine::raft || it.voters == addresses_of(in, in.member_ids);
+  };
+  if (std::none_of(in.backups.begin(), in.backups.end(), fits)) back_up(in);
+  const backup chosen = *std::find_if(in.backups.begin(), in.backups.end(), fits);
+  restore_each(in, chosen);
+  if (!in.random.chance(0.3)) return;
+  in.run.tell("  the same backup again");
+  in.run.cover("repeated restore");
+  in.dawdle(10s);
+  in.secure();
+  restore_each(in, chosen);
 }
 
 /// Recovery may refuse a flipped bit. The operator then has an intact copy of that file.

@@ -11,7 +11,6 @@ struct backup {
   const applied_write* promised = nullptr;  ///< what was seen before it began
   unsigned version = 0;                     ///< the group had at least this one
   address_list voters;                      ///< empty if there was a learner too
-  bool was_restored_by_all = false;
 };
 
 /// A member's directory and database, as a snapshot of a virtual machine keeps them.
