@@ -40,6 +40,21 @@ void add_node_command(examples::program& to, command_line& given) {
   examples::add_operators(node, given.operators);
 }
 
+void add_backup_commands(examples::program& to, command_line& given) {
+  CLI::App& backup =
+      to.add_command(to.root(), "backup", "Copy all shards of the running store.",
+                     {{"into a directory", "sharded_kv backup /backups/store"}}, [&] { return back_up(given); });
+  examples::add_path(backup, "BACKUP", given.backup, "A directory; a shard's last backup stays until it is replaced")
+      ->required();
+  CLI::App& restoring = to.add_command(to.root(), "restore", "Restore all shards for one machine. Run it on each.",
+                                       {{"the first machine", "sharded_kv restore /backups/store --id 1"}},
+                                       [&] { return restore(given); });
+  examples::add_path(restoring, "BACKUP", given.backup, "The directory of the backup")->required();
+  examples::add_option(restoring, "--id", given.id, "This machine's id")->required();
+  examples::add_path(restoring, "--data-dir", given.data_dir, "Directory of the shards; must be empty or missing")
+      ->default_str("sharded_kv-ID");
+}
+
 void add_client_commands(examples::program& to, command_line& given) {
   const auto with_key = [&](const char* name, const char* what, const char* example,
                             raft::kv::operation op) -> CLI::App& {
@@ -78,7 +93,7 @@ int main(int argc, char** argv) {
                        {"store a value", "sharded_kv put city Nairobi"}});
   p.describe_exit_codes(
       {{examples::exit_code::negative,
-        "key not found (also for del); for status, any machine or shard is down, even all"},
+        "key not found (also for del); a refused backup or restore; for status, any machine or shard is down"},
        {examples::exit_code::unreachable, "cannot connect, no leader, or overloaded (except for status)"}});
   examples::add_tls_flags(p);
   examples::add_parsed(p.root(), "--endpoints,--machines", given.machines, sharded_kv::parse_machines,
@@ -89,5 +104,6 @@ int main(int argc, char** argv) {
   examples::add_duration(p.root(), "--timeout", given.timeout, "How long a client's request may take");
   sharded_kv::add_node_command(p, given);
   sharded_kv::add_client_commands(p, given);
+  sharded_kv::add_backup_commands(p, given);
   return p.run(argc, argv);
 }

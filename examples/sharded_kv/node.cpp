@@ -87,7 +87,7 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const command_line& g
   options.host.id = given.id;
   options.host.cluster = given.cluster;
   options.host.machines = given.machines;
-  options.host.directory = given.data_dir.empty() ? fmt::format("sharded_kv-{}", given.id) : given.data_dir;
+  options.host.directory = data_directory_of(given);
   options.host.on_damage = [](raft::group_number shard, const std::string& damage) {
     spdlog::warn("shard {}: {}", shard, damage);
   };
@@ -98,6 +98,9 @@ awaitable<void> serve(real::env& env, stop_signal& signal, const command_line& g
   const address& where = given.machines.at(given.id);
   real::acceptor listening = examples::listen_on(env, where);
   const examples::data_directory data = examples::open_data_directory(options.host.directory);
+  if (std::filesystem::exists(file_paths::join(data.path, unfinished_restore))) {
+    throw examples::usage_error(data.path + " has an unfinished restore: remove the directory, and restore it again");
+  }
   client<real::env> others(env, given.cluster, given.machines);
   const bool is_empty = !std::filesystem::exists(file_paths::join(options.host.directory, raft::hosted_folder(0)));
   if (is_empty && given.machines.size() > 1) options.reason_to_wait = [&] { return compare_shards(others, given); };

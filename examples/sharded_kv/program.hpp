@@ -34,11 +34,22 @@ struct command_line {
   std::string value;
   std::string file;
   load::options bench;
+
+  std::string backup;
 };
+
+/// A file in a data directory, for as long as `restore` has not written all shards.
+inline constexpr const char* unfinished_restore = "restoring";
+
+inline std::string data_directory_of(const command_line& given) {
+  return given.data_dir.empty() ? "sharded_kv-" + std::to_string(given.id) : given.data_dir;
+}
 
 examples::exit_code run_node(const command_line& given);
 examples::exit_code ask(const command_line& given, raft::kv::operation op);
 examples::exit_code print_status(const command_line& given);
 examples::exit_code bench(const command_line& given);
+examples::exit_code back_up(const command_line& given);
+examples::exit_code restore(const command_line& given);
 
 }  // namespace lockstep::sharded_kv

@@ -33,4 +33,9 @@ inline std::uint32_t shard_of(std::string_view key, std::uint32_t shards) noexce
   return static_cast<std::uint32_t>(xxh3_64(as_bytes(key)) % shards);
 }
 
+/// The cluster name of the store's Raft hosts.
+inline std::string host_cluster(const std::string& store, std::uint32_t shards) {
+  return store + " in " + std::to_string(shards) + " shards";
+}
+
 }  // namespace lockstep::sharded_kv

@@ -39,7 +39,7 @@ class store {
   static awaitable<std::unique_ptr<store>> open(Env& env, store_options options, typename Env::acceptor listening,
                                                 std::vector<Env*> threads) {
     const std::string name = options.host.cluster;
-    options.host.cluster += " in " + std::to_string(options.shards) + " shards";
+    options.host.cluster = host_cluster(name, options.shards);
     std::unique_ptr<host_type> opened = co_await host_type::open(env, options.host, std::move(threads));
     std::unique_ptr<store> made(new store(env, std::move(options), std::move(opened), std::move(listening), name));
     co_return made;

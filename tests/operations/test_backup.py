@@ -79,6 +79,37 @@ class Backup(Case):
         self.restore_raft_group(Chat(self, "--election", "raft"))
 
     def test_sharded_kv(self) -> None:
+        system = Sharded(self)
+        self.begin(system)
+        keys = [f"key{each}" for each in range(8)]
+        for key in keys:
+            system.put(key)
+        self.follow("sharded-backup", nodes=system.peers(), backup="backup")
+        system.lose()
+
+        def expect_refusal(reason: str) -> None:
+            done = self.attempt(*shell(page.block("sharded-restore"), backup="backup", id=1, data=system.data(1)))
+            self.assertEqual(done.returncode, 1, done.stderr)
+            self.assertIn(reason, done.stderr)
+
+        (self.root / "backup/group-1").rename(self.root / "aside")
+        expect_refusal("group-1 holds no backup")
+        (self.root / "backup/group-1").symlink_to("group-0")
+        expect_refusal("not of 'sharded_kv in 2 shards/1'")
+        (self.root / "backup/group-1").unlink()
+        (self.root / "aside").rename(self.root / "backup/group-1")
+        for node in system.founders:
+            self.follow("sharded-restore", backup="backup", id=node, data=system.data(node))
+        expect_refusal("is not empty")
+        (system.data(1) / "restoring").touch()
+        self.assertIn("unfinished restore", self.attempt(*system.command(1)).stderr)
+        (system.data(1) / "restoring").unlink()
+        system.start()
+        self.check(system)
+        for key in keys:
+            system.expect(key)
+
+    def test_sharded_kv_from_a_directory(self) -> None:
         self.restore_raft_group(Sharded(self), "--group", "1")
 
     def test_prkdb(self) -> None:
