@@ -15,6 +15,7 @@ struct workers {
   std::map<node_id, basic_member<sim::env>*> running;
   std::map<node_id, task_group*> serving;
   std::set<node_id> working;
+  std::vector<epoch_t> tokens;
   duration clean_up{0};
   duration third_timeout = 1s;
   bool throws = false;
@@ -97,6 +98,31 @@ TEST_F(election_member, a_member_with_another_timeout_is_refused) {
   start();
   EXPECT_TRUE(working.contains(2));
   EXPECT_THAT(running[3]->not_ready(), HasSubstr("leader_timeout 10000 ms"));
+}
+
+// docs/election.md, "Changing the members": the new members are a majority, and start first.
+TEST_F(election_member, tokens_keep_rising_after_a_change_of_ids_with_known_epoch) {
+  const auto take_tokens = [this](sim::env& env, election::member_options options) -> awaitable<void> {
+    const auto self = co_await basic_member<sim::env>::open(env, options);
+    self->while_leading([this](epoch_t token) -> awaitable<void> { co_return tokens.push_back(token); });
+    co_await serve(env, *self, options.members.at(options.id));
+  };
+  const auto elect = [&](std::initializer_list<node_id> ids, election::member_options options) {
+    const std::size_t before = tokens.size();
+    for (const node_id id : ids) {
+      options.id = id;
+      machine(id).start([=](sim::env& env) { return take_tokens(env, options); });
+    }
+    EXPECT_TRUE(comes_true([&] { return tokens.size() > before; }));
+    for (const node_id id : ids) machine(id).crash();
+  };
+  for (int starts = 0; starts < 5; ++starts) elect({1}, {"job", 0, {{1, members.at(1)}}});
+  election::member_options grown("job", 0, members);
+  grown.known_epoch = tokens.back();
+  elect({2, 3}, grown);
+  elect({1, 2}, grown);
+  EXPECT_EQ(std::adjacent_find(tokens.begin(), tokens.end(), std::greater_equal()), tokens.end())
+      << testing::PrintToString(tokens);
 }
 
 TEST_F(election_member, the_example_takes_turns) {
