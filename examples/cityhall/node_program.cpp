@@ -72,10 +72,6 @@ awaitable<void> open(node& self, const std::string& directory, spdlog::logger& l
                          "; nothing was deleted. Start it again while the other nodes run, which repair it. "
                          "If a leader still fails, start it on a copy of a replica's directory, or on a backup");
   }
-  if (report.truncated_from) {
-    log.warn("cut off a torn tail from record {} on, which was never acknowledged: {}", *report.truncated_from,
-             report.reason);
-  }
   const kv_state& now = self.data().data();
   const auto counted = [](std::uint64_t count, const char* one, const char* many) {
     return fmt::format("{} {}", count, count == 1 ? one : many);

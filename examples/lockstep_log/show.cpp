@@ -153,6 +153,7 @@ std::string_view name_of(corruption rule) {
     case corruption::known_durable: return "C3";
     case corruption::in_flight_limit: return "C4";
     case corruption::structure: return "structure";
+    case corruption::written_whole: return "C8";
   }
   return "";
 }
@@ -165,6 +166,7 @@ std::string_view words_of(corruption rule) {
     case corruption::known_durable: return "the record is known durable from elsewhere";
     case corruption::in_flight_limit: return "more bytes follow the record than can have been in flight";
     case corruption::structure: return "segment files are missing, renamed or have a bad header";
+    case corruption::written_whole: return "the record was written whole, and later records follow it";
   }
   return "";
 }

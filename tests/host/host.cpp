@@ -109,7 +109,8 @@ TEST(host, groups_that_wait_together_share_a_sync) {
   }
   c.world.run_for(1s);
   for (started<raft::outcome>& each : proposals) EXPECT_TRUE(each.result().ok());
-  EXPECT_LE(disk.operations(sim::op_kind::datasync) - before, 2U);  // the first group may begin one alone
+  // The first group may begin one alone, and one is for the journal's watermark.
+  EXPECT_LE(disk.operations(sim::op_kind::datasync) - before, 3U);
 
   c.machines[1].node->lose_power({});
   c.start_machine(1);
@@ -171,6 +172,22 @@ TEST(host, a_damaged_member_is_rebuilt_from_its_group) {
   c.world.run_for(5s);
   EXPECT_TRUE(damaged.storage.exists("/data/group-1/refill"));
   EXPECT_EQ(c.text_of(2, 1), "ab");
+}
+
+TEST(host, warns_of_the_torn_tail_of_its_journal) {
+  std::string warnings;
+  hosts c(1, 1);
+  c.options.on_damage = [&](raft::group_number, const std::string& text) { warnings += text; };
+  c.start_all();
+  c.commit(0, "a");
+  c.machines[1].node->crash();
+  sim::disk& disk = c.machines[1].node->storage;
+  const std::string path = "/data/journal/" + log_files::segment_name(1);
+  disk.flip_bit(path, disk.bytes(path)->size() - 1);
+  c.start_machine(1);
+  EXPECT_THAT(warnings, testing::StartsWith("/data/journal: cut off a torn tail from record"));
+  EXPECT_THAT(warnings, testing::EndsWith("A copy is in /data/journal/1.torn"));
+  EXPECT_TRUE(disk.exists("/data/journal/1.torn"));
 }
 
 TEST(host, a_member_whose_folder_is_gone_does_not_vote_until_it_is_refilled) {

@@ -305,7 +305,7 @@ TEST(journal, a_failed_sync_of_a_segment_fails_all_logs_and_loses_nothing) {
   journaled_logs c;
   ASSERT_EQ(c.restart(), "");
   c.append(*c.a, "kept");
-  c.machine.storage.inject({.kinds = {sim::op_kind::datasync}, .path_contains = "/a/"});
+  c.machine.storage.inject({.kinds = {sim::op_kind::datasync}, .path_contains = "/a/" + log_files::segment_name(1)});
   EXPECT_EQ(error_of([&] { c.run(c.a->sync()); }), std::errc::io_error);
   EXPECT_EQ(error_of([&] { c.append(*c.b, "refused"); }), errc::log_failed);
   EXPECT_EQ(error_of([&] { c.run(c.journal->close()); }), std::errc::io_error);
@@ -350,6 +350,32 @@ TEST(journal, damage_keeps_it_closed) {
   for (int i = 0; i < 40; ++i) c.append(*c.a, std::string(500, 'x'));
   c.machine.storage.flip_bit("/data/journal/" + log_files::segment_name(1), log_format::segment_header_bytes + 200);
   EXPECT_NE(c.restart().find("corrupt"), std::string::npos);
+}
+
+TEST(journal, its_logs_sync_no_watermark_while_it_has_their_copies) {
+  journaled_logs c;
+  ASSERT_EQ(c.restart(), "");
+  c.machine.storage.keep_history(true);
+  for (int round = 0; round < 10; ++round, c.world.run_for(1s)) c.append(*c.a, "a");
+  for (const sim::op& each : c.machine.storage.history()) {
+    EXPECT_FALSE(each.kind == sim::op_kind::datasync && each.path.starts_with("/data/a/")) << each.description();
+  }
+}
+
+TEST(journal, a_logs_watermark_is_synced_once_a_second_while_its_writes_have_no_copy) {
+  journaled_logs c;
+  c.options.direct_bytes = 0;
+  ASSERT_EQ(c.restart(), "");
+  c.machine.storage.keep_history(true);
+  for (int round = 0; round < 300; ++round, c.world.run_for(10ms)) c.append(*c.a, "a");
+  c.world.run_for(1010ms);
+  const auto stored = c.machine.storage.bytes("/data/a/watermark", sim::view::durable);
+  EXPECT_EQ(log_codec::decode_watermark(*stored), c.a->last());
+  c.world.run_for(1min);
+  const auto is_its_sync = [](const sim::op& each) {
+    return each.kind == sim::op_kind::datasync && each.path == "/data/a/watermark";
+  };
+  EXPECT_LE(std::ranges::count_if(c.machine.storage.history(), is_its_sync), 5);
 }
 
 TEST(journal, a_log_outside_its_root_is_refused) {

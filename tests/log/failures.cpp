@@ -322,7 +322,8 @@ TEST(append_log_f1, a_watermark_that_was_synced_survives_a_power_loss_and_one_th
     if (synced) run(process.io, process.log->sync_watermark());
     process.write_up_to(7);
     faulty_disk left(disk.power_loss({}));
-    left.flip_bit(segment_path(1), log_format::segment_header_bytes + 50);  // record 2
+    const std::vector<std::byte> bytes = *left.bytes(segment_path(1));
+    left.replace(segment_path(1), bytes_view(bytes).first(log_format::segment_header_bytes + 50));  // in record 2
     log_process next(left);
     const recovery_report found = next.open();
     EXPECT_EQ(found.verdict, synced ? log_verdict::corrupt : log_verdict::torn_tail);

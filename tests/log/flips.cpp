@@ -181,7 +181,7 @@ TEST_F(flipped, the_last_segments_header_is_corruption) {
   });
 }
 
-TEST_F(flipped, a_record_at_or_below_the_watermark_is_corruption_and_a_later_one_is_truncated) {
+TEST_F(flipped, a_record_is_corruption_unless_it_is_the_last_and_beyond_the_watermark) {
   for (const index_t watermark : {index_t{25}, index_t{23}}) {
     lower_watermark(watermark);
     for_each_flip(disk, segment_path(21), [&](std::uint64_t offset, unsigned bit) {
@@ -195,6 +195,9 @@ TEST_F(flipped, a_record_at_or_below_the_watermark_is_corruption_and_a_later_one
         ASSERT_EQ(found.report.last_bad, watermark);
         ASSERT_EQ(found.report.file, log_files::segment_name(21));
         ASSERT_EQ(found.report.offset, page + (bad - 21) * 40);
+      } else if (bad < 25) {
+        ASSERT_EQ(found.report.rule, corruption::written_whole) << offset << " " << bit;
+        ASSERT_EQ(found.report.first_bad, bad);
       } else {
         ASSERT_EQ(found.report.verdict, log_verdict::torn_tail) << offset << " " << bit;
         ASSERT_EQ(found.report.truncated_from, bad) << offset << " " << bit;

@@ -5,6 +5,7 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <cstddef>
 #include <string>
 #include <string_view>
@@ -77,6 +78,12 @@ struct segment_file {
   /// Changes one bit of record `number`, counted from 0, at `offset` from its beginning.
   segment_file& damage(std::size_t number, std::size_t offset = log_format::record_header_bytes) {
     bytes[begins[number] + offset] ^= std::byte{1};
+    return *this;
+  }
+  /// Leaves the sector in which record `number` begins as it was before that record, and keeps the later sectors.
+  segment_file& tear(std::size_t number) {
+    const std::size_t end = std::min(bytes.size(), (begins[number] / 512 + 1) * 512);
+    for (std::size_t at = begins[number]; at < end; ++at) bytes[at] = std::byte{0};
     return *this;
   }
   segment_file& cut(std::size_t size) {

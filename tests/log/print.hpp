@@ -14,8 +14,8 @@ inline void PrintTo(log_verdict verdict, std::ostream* out) {
   *out << std::array{"clean", "torn_tail", "corrupt"}[static_cast<std::size_t>(verdict)];
 }
 inline void PrintTo(corruption rule, std::ostream* out) {
-  *out << std::array{"none", "sealed_segment", "watermark", "known_durable", "in_flight_limit", "structure"}
-          [static_cast<std::size_t>(rule)];
+  *out << std::array{"none",      "sealed_segment", "watermark", "known_durable", "in_flight_limit",
+                     "structure", "written_whole"}[static_cast<std::size_t>(rule)];
 }
 inline void PrintTo(sync_policy policy, std::ostream* out) {
   *out << std::array{"always", "interval", "never"}[static_cast<std::size_t>(policy)];

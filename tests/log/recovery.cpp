@@ -165,8 +165,8 @@ TEST(judge, c2_a_bad_record_at_or_below_the_watermark_is_corruption) {
   }
 }
 
-TEST(judge, c5_a_bad_record_just_beyond_the_watermark_is_a_torn_tail) {
-  const segment_file file = segment_file(first_header()).add_many(10).damage(4);
+TEST(judge, c5_a_torn_record_just_beyond_the_watermark_is_a_torn_tail) {
+  const segment_file file = segment_file(first_header()).add_many(20).tear(4);
   const recovery_report report = one(file).recover(watermark_at(4));
   EXPECT_EQ(report.verdict, log_verdict::torn_tail);
   EXPECT_EQ(report.rule, corruption::none);
@@ -193,7 +193,8 @@ TEST(judge, c3_a_bad_record_known_durable_from_elsewhere_is_corruption) {
   EXPECT_EQ(report.verdict, log_verdict::corrupt);
   EXPECT_EQ(report.rule, corruption::known_durable);
   EXPECT_EQ(report.last_bad, 5u);
-  EXPECT_EQ(one(file).recover(known_elsewhere(4)).verdict, log_verdict::torn_tail);
+  EXPECT_EQ(one(segment_file(first_header()).add_many(20).tear(4)).recover(known_elsewhere(4)).verdict,
+            log_verdict::torn_tail);
 }
 
 TEST(judge, c3_a_clean_end_below_an_index_known_durable_is_corruption) {
@@ -210,25 +211,59 @@ TEST(judge, the_higher_of_watermark_and_known_index_bounds_the_damage) {
 // C4
 TEST(judge, c4_more_after_the_first_bad_record_than_was_in_flight_is_corruption) {
   // Three records of 40 bytes are suspect, of which the last byte is padding.
-  const segment_file file = segment_file(first_header(119)).add_many(10).damage(7);
+  const segment_file file = segment_file(first_header(119)).add_many(15).tear(12);
   ASSERT_EQ(file.scan().suspect_bytes, 119u);
   EXPECT_EQ(one(file).recover().verdict, log_verdict::torn_tail) << "at the limit";
 
-  const segment_file more = segment_file(first_header(118)).add_many(10).damage(7);
+  const segment_file more = segment_file(first_header(118)).add_many(15).tear(12);
   const recovery_report report = one(more).recover();
   EXPECT_EQ(report.verdict, log_verdict::corrupt);
   EXPECT_EQ(report.rule, corruption::in_flight_limit);
-  EXPECT_EQ(report.first_bad, 8u);
+  EXPECT_EQ(report.first_bad, 13u);
 }
 
 TEST(judge, c4_does_not_count_zeros_that_were_written_ahead) {
-  const segment_file file = segment_file(first_header(119)).add_many(10).damage(7).zeros(100000);
+  const segment_file file = segment_file(first_header(119)).add_many(15).tear(12).zeros(100000);
   EXPECT_EQ(one(file).recover().verdict, log_verdict::torn_tail);
 }
 
 TEST(judge, c4_does_not_bound_a_log_that_never_syncs) {
   const segment_file file = segment_file(first_header(0)).add_many(1000).damage(0);
   EXPECT_EQ(one(file).recover().verdict, log_verdict::torn_tail);
+}
+
+// C8
+TEST(judge, c8_a_flipped_bit_before_a_later_record_is_corruption_without_a_watermark) {
+  for (const std::size_t payload_bytes : {0U, 7U, 400U, 2000U}) {
+    const segment_file whole = segment_file(first_header()).add_many(20, std::string(payload_bytes, 'x')).zeros(600);
+    for (std::size_t offset = 0; offset < log_format::record_bytes(payload_bytes); ++offset) {
+      const recovery_report report = one(segment_file(whole).damage(12, offset)).recover();
+      ASSERT_EQ(report.rule, corruption::written_whole) << payload_bytes << " " << offset;
+      ASSERT_EQ(report.first_bad, 13u);
+    }
+  }
+}
+
+TEST(judge, c8_does_not_apply_whichever_sector_a_crash_has_left_unwritten) {
+  for (const std::size_t payload_bytes : {0U, 7U, 400U, 2000U}) {
+    const segment_file whole = segment_file(first_header()).add_many(40, std::string(payload_bytes, 'x')).zeros(600);
+    for (std::size_t from = page; from < whole.begins[20]; from += 8) {
+      segment_file torn = whole;
+      for (std::size_t at = from; at < (from / 512 + 1) * 512; ++at) torn.bytes[at] = std::byte{0};
+      ASSERT_NE(one(torn).recover().verdict, log_verdict::corrupt) << payload_bytes << " " << from;
+    }
+  }
+}
+
+TEST(judge, c8_needs_a_later_record) {
+  EXPECT_EQ(one(segment_file(first_header()).add_many(10).damage(9)).recover().verdict, log_verdict::torn_tail);
+}
+
+TEST_F(recycled_segment, c8_needs_a_header_in_each_sector_of_the_record) {
+  EXPECT_EQ(one(recycled(5).damage(2)).recover().rule, corruption::written_whole);
+  EXPECT_EQ(one(recycled(5).damage(2, 0)).recover().verdict, log_verdict::torn_tail) << "it may be a stale header";
+  segment_file large = segment_file(recycled(0).header).add_many(3, std::string(1500, 'x'));
+  EXPECT_EQ(one(large.damage(1, 700)).recover().verdict, log_verdict::torn_tail) << "it may be a stale sector";
 }
 
 // C5
@@ -249,7 +284,7 @@ TEST(judge, c5_an_empty_segment_with_garbage_is_cut_to_its_base) {
 }
 
 TEST_F(three_segments, c5_cut_the_torn_tail_from_the_last) {
-  c.damage(2);
+  c.cut(c.begins[2] + 36);
   const recovery_report report = directory().recover(watermark_at(20));
   EXPECT_EQ(report.verdict, log_verdict::torn_tail);
   EXPECT_EQ(report.truncated_from, 23u);
@@ -268,7 +303,7 @@ TEST_F(recycled_segment, p2_is_corrupt_below_its_watermark_despite_stale_records
 }
 
 TEST_F(recycled_segment, p2_is_torn_where_a_later_record_of_its_own_follows_a_gap) {
-  const recovery_report report = one(recycled(5).damage(2)).recover();
+  const recovery_report report = one(recycled(15).tear(2)).recover();
   EXPECT_EQ(report.verdict, log_verdict::torn_tail);
   EXPECT_EQ(report.truncated_from, 102u);
 }

@@ -51,6 +51,8 @@ struct segment_extent {
 ///
 /// Limits:
 /// - A staged record that was not acknowledged may or may not survive a crash. Readers of staged records may see it.
+/// - After a power loss, damage to the records of the log's last second can pass for a torn tail. open() keeps a
+///   copy of what it cuts off, and sets recovery_report::warning.
 /// - Checksums detect accidents, not an attacker that rewrites them.
 /// - The log does not repair corruption. That takes another copy (log/scrubber.hpp).
 ///
@@ -72,7 +74,7 @@ class basic_append_log {
     std::unique_ptr<basic_append_log> log;  ///< null exactly when report.verdict is corrupt
   };
 
-  /// Opens and recovers a log: truncates a torn tail and makes the remaining records durable.
+  /// Opens and recovers a log: sets a torn tail aside and makes the remaining records durable.
   /// Blocks while it scans the unsealed tail; each sealed segment costs one small read. If the log ends with its last
   /// sync, as it does after close(), nothing is rewritten and no free space is needed.
   /// @param env        must outlive the log.
@@ -271,8 +273,8 @@ class basic_append_log {
   /// log_options::known_durable must first lower it to `start`.
   awaitable<void> reset(position start);
 
-  /// Makes the watermark durable, so that open() reports damage up to synced() as corruption even after a power loss.
-  /// Otherwise a power loss may leave an older watermark, and damage after that looks like a torn tail.
+  /// Makes the watermark durable now, so that open() reports damage up to synced() as corruption even after a power
+  /// loss. The log itself does that a second after a write, and in close().
   /// Call it before other files depend on these records. Fails as truncate_suffix() does.
   awaitable<void> sync_watermark();
 
@@ -348,7 +350,7 @@ class basic_append_log {
   void throw_if_disk_full(error_code ec, const char* action) const;
 
   // detail/opening.hpp
-  awaitable<error_code> recover(const log_directory& found, const recovery_report& report);
+  awaitable<error_code> recover(const log_directory& found, recovery_report& report);
 
   Env& env_;
   const log_options options_;

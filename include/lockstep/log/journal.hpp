@@ -5,6 +5,7 @@
 #include "lockstep/async/first_failure.hpp"
 #include "lockstep/async/run_on.hpp"
 #include "lockstep/log/append_log.hpp"
+#include "lockstep/log/detail/hosted_watermarks.hpp"
 #include "lockstep/log/detail/journal_replay.hpp"
 #include "lockstep/log/shared_sync.hpp"
 
@@ -56,6 +57,7 @@ struct journal_options {
 /// - While the disk has room for fewer than four of the journal's segments, the journal empties itself, and each log
 ///   syncs its own writes. It looks at the disk only when a log writes.
 /// - A failed write or sync fails the journal, and each log with its next write. Damage to the journal keeps it closed.
+/// - As in any log, damage to the last second before a power loss can pass for a torn tail. See recovery().
 ///
 /// Thread safety: its logs may run on any threads. Use the other calls on the environment's executor only.
 template <environment Env>
@@ -89,6 +91,8 @@ class basic_journal final : public shared_sync {
   [[nodiscard]] const std::string& root() const noexcept { return root_; }
   /// The journal's own log, which holds the copies. Use it to watch the size or a failure.
   [[nodiscard]] const basic_append_log<Env>& log() const noexcept { return *log_; }
+  /// What open() found in that log. Show its `warning`, if it has one.
+  [[nodiscard]] const recovery_report& recovery() const noexcept { return recovery_; }
 
  private:
   // Linux writes a page back at this age anyway.
@@ -116,6 +120,7 @@ class basic_journal final : public shared_sync {
   struct served_log {
     std::vector<segment_ptr> segments;  // the oldest first; only the last one may be unsealed
     index_t last_copy = 0;              // the journal's last record about it
+    std::shared_ptr<detail::hosted_watermark> watermark = std::make_shared<detail::hosted_watermark>();
   };
 
   // About one segment of the journal. A checkpoint drops the oldest.
@@ -130,7 +135,8 @@ class basic_journal final : public shared_sync {
         options_(options),
         sync_ended_(env.get_executor()),
         checkpoint_timer_(env),
-        checkpoints_(env.get_executor()) {}
+        checkpoints_(env.get_executor()),
+        watermarks_(env, options.log.sync_where, failure_) {}
 
   [[nodiscard]] std::string_view relative(const std::string& path) const noexcept;
   awaitable<error_code> copy_or_sync(const std::string& path, std::uint64_t offset,
@@ -145,6 +151,7 @@ class basic_journal final : public shared_sync {
   awaitable<error_code> sync(segment_ptr file);
   awaitable<error_code> sync_each(std::vector<segment_ptr> files);
   [[nodiscard]] std::vector<segment_ptr> needing(index_t last_copy) const;
+  awaitable<error_code> sync_watermarks(index_t last_copy);
   [[nodiscard]] std::uint64_t stretch_bytes() const noexcept {
     return std::min(options_.log.segment_bytes, options_.checkpoint_bytes);
   }
@@ -159,6 +166,7 @@ class basic_journal final : public shared_sync {
   const std::string root_;
   const journal_options options_;
   std::unique_ptr<basic_append_log<Env>> log_;
+  recovery_report recovery_;
   std::map<std::string, served_log, std::less<>> logs_;  // by their directories, relative to root_
   std::deque<stretch> stretches_;
   std::uint64_t copied_bytes_ = 0;  // since the last stretch
@@ -172,6 +180,7 @@ class basic_journal final : public shared_sync {
   wait_list sync_ended_;
   typename Env::timer checkpoint_timer_;
   task_group checkpoints_;
+  detail::hosted_watermarks<Env> watermarks_;
   close_once closing_{env_.get_executor()};
 };
 

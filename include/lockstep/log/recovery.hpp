@@ -6,6 +6,7 @@
 //   C2  k <= the local watermark                                            -> corrupt
 //   C3  k <= an index known durable from elsewhere                          -> corrupt
 //   C4  more bytes follow k than can have been in flight                    -> corrupt
+//   C8  k reached the disk whole, and a later record follows it             -> corrupt
 //   C5  otherwise                                                           -> torn tail: truncate at k
 // Zeros prove nothing (P1): a clean end at or below the watermark is corrupt as well. In a recycled segment stale
 // records follow the end. They never verify, because their indexes are lower than the segment's (P2).
@@ -33,6 +34,7 @@ struct segment_scan {
   std::uint64_t good_bytes = 0;     ///< header page and good records
   std::uint64_t suspect_bytes = 0;  ///< bytes after good_bytes that may have been written as part of this segment
   log_codec::record_verdict stopped_by = log_codec::record_verdict::incomplete;
+  bool is_damaged = false;  ///< a torn write cannot explain the first bad record (C8)
 };
 
 namespace log_codec {
@@ -67,6 +69,56 @@ inline std::size_t end_of_later_records(bytes_view bytes, index_t last_good) noe
 
 }  // namespace log_codec
 
+namespace detail {
+
+/// A crash leaves each sector with the records of some write, followed by what the file held before them.
+inline constexpr std::size_t atomic_sector_bytes = 512;
+
+/// Returns the header at offset `at`, if it is valid and its index is in [least, most].
+inline std::optional<record_header> header_at(bytes_view image, std::size_t at, index_t least, index_t most) noexcept {
+  if (at > image.size() || image.size() - at < log_format::record_header_bytes) return std::nullopt;
+  const index_t index = load_le<std::uint64_t>(image.data() + at + 8);
+  return index < least || index > most ? std::nullopt : log_codec::decode_header(image.data() + at);
+}
+
+/// C8 in a new file, where a sector that lacks a part of the record at `at` ends with zeros.
+inline bool is_whole_among_zeros(bytes_view image, std::size_t at, index_t index) noexcept {
+  const auto header = header_at(image, at, index, index);
+  const std::size_t end = at + (header ? header->total_bytes() : log_format::record_header_bytes);
+  const index_t most = index + image.size() / log_format::record_header_bytes;
+  std::size_t next = end;
+  while (next < image.size() && !header_at(image, next, index + 1, most)) next += log_format::record_alignment;
+  if (next >= image.size()) return false;
+  // The sector in which the later record begins has all bytes before it.
+  for (std::size_t sector = at - at % atomic_sector_bytes; sector < end && sector + atomic_sector_bytes <= next;
+       sector += atomic_sector_bytes) {
+    if (load_le<std::uint64_t>(image.data() + sector + atomic_sector_bytes - 8) == 0) return false;
+  }
+  return true;
+}
+
+/// C8 in a recycled file, where only a header shows that its sector was written. The epoch tells this log's headers
+/// from those in the stale payloads of a journal.
+inline bool is_whole_among_stale(bytes_view image, std::size_t at, const position& before) noexcept {
+  const auto header = header_at(image, at, before.index + 1, before.index + 1);
+  if (!header || header->epoch() != before.epoch) return false;
+  const std::size_t end = at + header->total_bytes();
+  const auto next = header_at(image, end, before.index + 2, before.index + 2);
+  return next && next->epoch() == before.epoch && end / atomic_sector_bytes <= at / atomic_sector_bytes + 1;
+}
+
+/// C8: whether a later record follows the bad one, and every sector of the bad one has reached the disk.
+inline bool is_damaged(bytes_view image, const segment_header& header, const segment_scan& scan) noexcept {
+  if (scan.suspect_bytes == 0) return false;
+  const auto at = static_cast<std::size_t>(scan.good_bytes);
+  const bool is_whole = header.has(log_format::recycled) ? is_whole_among_stale(image, at, scan.last)
+                                                         : is_whole_among_zeros(image, at, scan.last.index + 1);
+  record completed;  // meanwhile, by the writer of a running log
+  return is_whole && log_codec::decode_record(image.subspan(at), scan.last, completed) != log_codec::record_verdict::ok;
+}
+
+}  // namespace detail
+
 /// Calls `visit(const record&)` for each good record in order and finds where they end.
 /// @param image  the segment's file from its beginning; views passed to `visit` point into it.
 template <class Visit>
@@ -90,6 +142,7 @@ segment_scan scan_segment(bytes_view image, const segment_header& header, Visit&
   const bytes_view rest = at < image.size() ? image.subspan(at) : bytes_view();
   scan.suspect_bytes = header.has(log_format::recycled) ? log_codec::end_of_later_records(rest, scan.last.index)
                                                         : log_codec::end_of_nonzero(rest);
+  scan.is_damaged = detail::is_damaged(image, header, scan);
   return scan;
 }
 
@@ -105,7 +158,7 @@ enum class log_verdict {
 };
 
 /// The rule that decided; log/recovery.hpp lists them. `structure`: a segment is missing, renamed or has a bad header.
-enum class corruption { none, sealed_segment, watermark, known_durable, in_flight_limit, structure };
+enum class corruption { none, sealed_segment, watermark, known_durable, in_flight_limit, structure, written_whole };
 
 /// The result of recovery. `first_bad` and `last_bad` bound the damaged range as far as it is known.
 struct recovery_report {
@@ -119,6 +172,8 @@ struct recovery_report {
   std::string file;                       ///< where `first_bad` is or should be
   std::uint64_t offset = 0;               ///< in `file`
   std::string reason;                     ///< human-readable
+  /// One line for the operator, if open() has cut off a torn tail: what may be lost, and which file keeps its bytes.
+  std::string warning;
 };
 
 /// One segment file, as recovery has read it.
@@ -244,7 +299,7 @@ inline std::optional<recovery_report> check_sealed_segment(const segment_image& 
                            segment.scan->good_bytes, describe_bad_record(*segment.scan) + ", in a sealed segment");
 }
 
-/// C2 to C5, for the unsealed segment in which the good records end. `later` are the segments after it.
+/// C2 to C5 and C8, for the unsealed segment in which the good records end. `later` are the segments after it.
 inline recovery_report judge_tail(const segment_image& segment, std::span<const segment_image> later,
                                   const recovery_bounds& bounds) {
   const segment_scan& scan = *segment.scan;
@@ -264,6 +319,9 @@ inline recovery_report judge_tail(const segment_image& segment, std::span<const 
   } else if (limit != 0 && !later.empty()) {
     report = corruption_report(corruption::structure, bad, later.front().named_index - 1, segment.file, scan.good_bytes,
                                fault + ", but a later segment exists");
+  } else if (limit != 0 && scan.is_damaged) {  // C8
+    report = corruption_report(corruption::written_whole, bad, bad, segment.file, scan.good_bytes,
+                               fault + ", although it was written whole and later records follow it");
   } else if (scan.suspect_bytes != 0 || !later.empty()) {  // C5
     report.verdict = log_verdict::torn_tail;
     report.truncated_from = bad;

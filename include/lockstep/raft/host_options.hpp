@@ -55,6 +55,7 @@ struct host_options {
   node_options group;
   journal_options journal;
   /// Gets a warning when a member has lost files, and those of node_options::on_damage, on that group's thread.
+  /// A warning about the journal comes with the number 0, while the host opens.
   std::function<void(group_number, const std::string&)> on_damage;
   /// When a member has come or gone, its group's leader hands over to the voter whose turn it is by the group's number.
   /// Only voters with the full core.priority take turns. Turn this off to place the leaders yourself.

@@ -155,6 +155,7 @@ awaitable<void> basic_store<Env>::open() {
   auto opened = co_await log_type::open(env_, directory, options_.log);
   recovery_ = opened.report;
   if (!opened.log) throw system_error(errc::corrupt, directory + ": " + recovery_.reason);
+  if (!recovery_.warning.empty()) warn(recovery_.warning);
   log_ = std::move(opened.log);
   if (!parts.lists("log")) co_await sync_names(env_, directory);  // the log itself may never sync
   co_await parts.add("log");

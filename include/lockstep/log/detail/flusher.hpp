@@ -48,7 +48,9 @@ class log_flusher {
         has_work_(env.get_executor()),
         task_ended_(env.get_executor()),
         full_segment_synced_(env.get_executor()),
+        watermark_moved_(env.get_executor()),
         sync_timer_(env),
+        watermark_timer_(env),
         check_timer_(env),
         files_(env.get_executor()) {}
 
@@ -112,6 +114,7 @@ class log_flusher {
   awaitable<void> run();
   awaitable<void> sync_periodically();
   awaitable<void> sync_full_segments();
+  awaitable<void> sync_watermark_after_writes();
   awaitable<void> check_periodically();
   awaitable<void> run_change(awaitable<error_code> change, std::shared_ptr<task_result> result);
   awaitable<void> final_flush();
@@ -124,6 +127,7 @@ class log_flusher {
   [[nodiscard]] bool uses_journal() const noexcept { return options_.journal && options_.sync == sync_policy::always; }
   void acknowledge(std::uint64_t bytes);
   void mark_synced(const position& upto);
+  void move_watermark();
   void notify_stopped();
   [[noreturn]] void fail_and_throw(error_code ec);
 
@@ -143,7 +147,9 @@ class log_flusher {
   wait_list has_work_;
   wait_list task_ended_;
   wait_list full_segment_synced_;
+  wait_list watermark_moved_;
   typename Env::timer sync_timer_;
+  typename Env::timer watermark_timer_;
   typename Env::timer check_timer_;
   gate files_;  // a lock: held by the task that changes files
 };
@@ -218,7 +224,13 @@ template <environment Env>
 void log_flusher<Env>::mark_synced(const position& upto) {
   if (upto.index <= synced_.index) return;
   synced_ = upto;
+  move_watermark();
+}
+
+template <environment Env>
+void log_flusher<Env>::move_watermark() {
   directory_.write_watermark(synced_);
+  if (!watermark_moved_.empty()) watermark_moved_.notify_one();
 }
 
 template <environment Env>
@@ -318,9 +330,24 @@ awaitable<void> log_flusher<Env>::sync_full_segments() {
   }
 }
 
+// It does not hold files_, so no append waits for it.
+template <environment Env>
+awaitable<void> log_flusher<Env>::sync_watermark_after_writes() {
+  for (;;) {
+    while (directory_.is_watermark_synced() && is_running()) (void)co_await watermark_moved_.wait_uncancellable();
+    if (!is_running()) co_return;
+    watermark_timer_.expires_after(watermark_delay);
+    (void)co_await watermark_timer_.wait();
+    if (!is_running()) co_return;
+    const error_code ec = co_await directory_.sync_watermark();
+    if (ec) fail(ec);
+  }
+}
+
 template <environment Env>
 awaitable<error_code> log_flusher<Env>::flush_and_sync() {
   error_code ec = co_await flush();
+  if (!ec && uses_journal()) ec = co_await directory_.sync_watermark();  // it takes over from the journal's copies
   if (!ec && uses_journal()) ec = co_await options_.journal->release(directory_.path());
   if (!ec && options_.sync == sync_policy::never) {
     while (!full_segments_.empty() && !failure_) (void)co_await full_segment_synced_.wait_uncancellable();
@@ -371,7 +398,7 @@ template <environment Env>
 void log_flusher<Env>::resume_after(const position& last) {
   staging_.resume_at(last, segments_.back().end);
   synced_ = last;
-  directory_.write_watermark(synced_);
+  move_watermark();
 }
 
 // --- failure
@@ -421,6 +448,7 @@ void log_flusher<Env>::start() {
     tasks_.spawn(check_periodically());
   }
   if (options_.sync == sync_policy::interval) tasks_.spawn(sync_periodically());
+  if (!uses_journal()) tasks_.spawn(sync_watermark_after_writes());  // see hosted_watermarks
 }
 
 template <environment Env>
@@ -428,7 +456,9 @@ void log_flusher<Env>::notify_stopped() {
   staging_.close_room();
   has_work_.notify_all();
   waiters_.stopped.notify_all();
+  watermark_moved_.notify_all();
   sync_timer_.cancel();
+  watermark_timer_.cancel();
   check_timer_.cancel();
 }
 
@@ -437,7 +467,8 @@ awaitable<void> log_flusher<Env>::final_flush() {
   co_await files_.join();
   const gate::holder exclusive(files_);
   if (failure_ && staging_.acked().index == staging_.last().index) co_return;
-  const error_code ec = co_await flush_and_sync();
+  error_code ec = co_await flush_and_sync();
+  if (!ec) ec = co_await directory_.sync_watermark();
   if (ec) fail_and_throw(ec);
 }
 

@@ -26,6 +26,7 @@ auto basic_journal<Env>::open(Env& env, std::string root, journal_options option
   if (!opened.log) throw system_error(errc::corrupt, directory + ": " + opened.report.reason);
   std::unique_ptr<basic_journal> made(new basic_journal(env, root, options));
   made->log_ = std::move(opened.log);
+  made->recovery_ = std::move(opened.report);
   basic_append_log<Env>& log = *made->log_;
   if (log.last() == log.base()) co_return made;
 
@@ -40,7 +41,9 @@ awaitable<void> basic_journal<Env>::close_parts() {
   is_closing_ = true;
   checkpoint_timer_.cancel();
   co_await steps.of(checkpoints_.join());
+  co_await steps.of(watermarks_.close());
   (void)co_await sync_each(needing(log_->last().index));
+  (void)co_await sync_watermarks(log_->last().index);
   if (!failure() && log_->last() != log_->base()) co_await steps.of(log_->reset(log_->last()));
   co_await steps.of(log_->close());
   steps.rethrow();
@@ -64,6 +67,8 @@ awaitable<error_code> basic_journal<Env>::copy_or_sync(const std::string& path, 
   const std::string_view name = relative(path);
   auto known = logs_.find(detail::directory_of(name));
   if (known == logs_.end()) known = logs_.emplace(detail::directory_of(name), served_log()).first;
+  const auto watermark = known->second.watermark;
+  if (watermark->path.empty()) watermark->path = file_paths::join(file_paths::parent(path), log_files::watermark);
   std::vector<segment_ptr>& files = known->second.segments;
   if (files.empty() || files.back()->is_sealed) files.emplace_back(std::make_shared<segment>())->path = path;
   const segment_ptr file = files.back();
@@ -74,10 +79,15 @@ awaitable<error_code> basic_journal<Env>::copy_or_sync(const std::string& path, 
   file->dirty_bytes += bytes;
   const bool is_direct = bytes > options_.direct_bytes && 2 * bytes >= file->dirty_bytes;
   const index_t copy = is_direct ? 0 : try_copy(name, offset, written);
-  if (copy == 0) co_return co_await sync(file);
+  if (copy == 0) {
+    const error_code ec = co_await sync(file);
+    if (!ec) watermarks_.sync_later(watermark);
+    co_return ec;
+  }
 
   known->second.last_copy = file->last_copy = copy;
   if (file->first_needed == 0) file->first_needed = copy;
+  if (watermark->first_uncovered == 0) watermark->first_uncovered = copy;
   if (copied_bytes_ >= stretch_bytes()) {
     copied_bytes_ = 0;
     measure_at_ = env_.now();
@@ -123,6 +133,7 @@ awaitable<error_code> basic_journal<Env>::sync_and_void(const std::string& direc
   const auto known = logs_.find(name);
   if (known == logs_.end()) co_return failure();
   const index_t last_copy = known->second.last_copy;
+  co_await watermarks_.release(known->second.watermark);
   const error_code ec = co_await sync_each(known->second.segments);
   if (ec) co_return ec;
   try {
@@ -230,6 +241,22 @@ auto basic_journal<Env>::needing(index_t last_copy) const -> std::vector<segment
   return found;
 }
 
+// Makes the logs' watermarks cover the copies up to `last_copy`, which are about to be dropped. A log has one write in
+// progress, so its watermark may lack only its last copy.
+template <environment Env>
+awaitable<error_code> basic_journal<Env>::sync_watermarks(index_t last_copy) {
+  std::vector<std::shared_ptr<detail::hosted_watermark>> due;
+  for (const auto& [directory, served] : logs_) {
+    index_t& first_uncovered = served.watermark->first_uncovered;
+    if (first_uncovered == 0 || first_uncovered > last_copy) continue;
+    first_uncovered = served.last_copy > last_copy ? served.last_copy : 0;
+    if (first_uncovered == 0) watermarks_.sync_later(served.watermark);
+    due.push_back(served.watermark);
+  }
+  for (const auto& each : due) co_await watermarks_.sync(each);
+  co_return failure();
+}
+
 template <environment Env>
 void basic_journal<Env>::measure_space() {
   const time_point now = env_.now();
@@ -266,7 +293,8 @@ awaitable<void> basic_journal<Env>::run_checkpoints() {
       (void)co_await checkpoint_timer_.wait();
       continue;
     }
-    const error_code ec = co_await sync_each(std::move(files));
+    error_code ec = co_await sync_each(std::move(files));
+    if (!ec) ec = co_await sync_watermarks(oldest.last);
     if (ec) co_return;
     stretches_.pop_front();
     try {

@@ -1,8 +1,10 @@
-// locked_directory: a log's directory as its one writer sees it. It owns the lock, the watermark file and the recycled
-// files, and it creates and removes files durably. Its functions return the file system's error.
+// locked_directory: a log's directory as its one writer sees it. It owns the lock, the watermark file, the recycled
+// files and the kept torn tails. It creates and removes files durably. Its functions return the file system's error.
 #pragma once
 
+#include "lockstep/async/gate.hpp"
 #include "lockstep/env/replace_file.hpp"
+#include "lockstep/log/detail/kept_tails.hpp"
 #include "lockstep/log/directory.hpp"
 #include "lockstep/log/options.hpp"
 
@@ -19,6 +21,9 @@ concept checks_file_names = requires(const typename Env::file_lock& lock, const 
   file.is_at(name, bytes_view());
 };
 
+/// A watermark is synced this long after it has moved. Until then, damage can pass for a torn tail after a power loss.
+inline constexpr duration watermark_delay = std::chrono::seconds(1);
+
 inline std::array<std::byte, log_format::watermark_bytes> encoded_watermark(const position& at) noexcept {
   std::array<std::byte, log_format::watermark_bytes> bytes;
   log_codec::encode_watermark(bytes.data(), at);
@@ -31,7 +36,11 @@ class locked_directory {
   using file = typename Env::file;
 
   locked_directory(Env& env, std::string directory, const log_options& options)
-      : env_(env), path_(std::move(directory)), lock_path_(path(file_paths::lock)), options_(options) {}
+      : env_(env),
+        path_(std::move(directory)),
+        lock_path_(path(file_paths::lock)),
+        options_(options),
+        watermark_syncs_(env.get_executor()) {}
 
   [[nodiscard]] const std::string& path() const noexcept { return path_; }
   [[nodiscard]] std::string path(std::string_view name) const { return file_paths::join(path_, name); }
@@ -53,7 +62,8 @@ class locked_directory {
   // --- files
 
   awaitable<error_code> sync() { return env_.sync_directory(path_, options_.sync_where); }
-  /// Writes and syncs `name`.tmp (D1). On a full disk it removes that file and retries without the recycled files.
+  /// Writes and syncs `name`.tmp (D1). On a full disk it removes that file, and retries without the recycled files
+  /// and then without kept torn tails.
   /// @param opened  if not null, receives the open file.
   awaitable<error_code> write_temporary(std::string name, std::span<const bytes_view> content,
                                         std::shared_ptr<file>* opened = nullptr);
@@ -74,6 +84,16 @@ class locked_directory {
   void write_watermark(const position& synced);
   /// Writes and syncs the watermark. Reads `synced` when it is awaited.
   awaitable<error_code> store_watermark(const position& synced);
+  [[nodiscard]] bool is_watermark_synced() const noexcept { return is_watermark_synced_; }
+  /// Syncs what write_watermark() has written, if anything. After a refused write or on a full disk it returns no
+  /// error, and the watermark stays unsynced.
+  awaitable<error_code> sync_watermark();
+
+  // --- torn tails
+
+  [[nodiscard]] kept_tails<Env> tails() const { return kept_tails<Env>(env_, path_); }
+  /// Durably keeps a copy of the torn tail, and sets `name` to its file. A full disk is no error.
+  awaitable<error_code> keep_torn_tail(const log_directory& found, const recovery_report& report, std::string& name);
 
   // --- recycled files
 
@@ -104,6 +124,9 @@ class locked_directory {
   const log_options& options_;
   typename Env::file_lock lock_;
   file watermark_;
+  position marked_;  // the watermark's latest value
+  bool is_watermark_synced_ = true;
+  gate watermark_syncs_;  // a lock: only one of two concurrent syncs might report a lost write (F1)
   std::vector<std::string> recycled_;
   std::string shortage_;
   bool saves_space_ = false;
@@ -133,14 +156,14 @@ awaitable<error_code> locked_directory<Env>::write_temporary(std::string name, s
   error_code ec;
   do {
     auto target = std::make_shared<file>(env_.open(temporary, open_mode::truncate, ec));
-    if (!ec) target->allocate(0, bytes, ec);
+    if (!ec && bytes != 0) target->allocate(0, bytes, ec);
     if (ec == std::errc::not_supported) ec.clear();
     if (!ec) ec = co_await target->pwrite_datasync(0, content, options_.sync_where);
     if (!ec && opened) *opened = std::move(target);
     target.reset();
     error_code ignored;
     if (is_disk_full(ec)) env_.remove(temporary, ignored);
-  } while (is_disk_full(ec) && remove_recycled());
+  } while (is_disk_full(ec) && (remove_recycled() || tails().make_room(bytes)));
   if (is_disk_full(ec)) describe_shortage(name, bytes);
   co_return ec;
 }
@@ -198,6 +221,8 @@ error_code locked_directory<Env>::remove_segments() {
 
 template <environment Env>
 void locked_directory<Env>::write_watermark(const position& synced) {
+  marked_ = synced;
+  is_watermark_synced_ = false;
   const auto bytes = encoded_watermark(synced);
   const bytes_view view(bytes);
   error_code ignored;
@@ -206,9 +231,49 @@ void locked_directory<Env>::write_watermark(const position& synced) {
 
 template <environment Env>
 awaitable<error_code> locked_directory<Env>::store_watermark(const position& synced) {
+  if (!watermark_syncs_.empty()) co_await watermark_syncs_.join();
+  const gate::holder exclusive(watermark_syncs_);
+  marked_ = synced;
+  is_watermark_synced_ = true;  // or the log fails
   const auto bytes = encoded_watermark(synced);
   const bytes_view view(bytes);
   co_return co_await watermark_.pwrite_datasync(0, std::span(&view, 1), options_.sync_where);
+}
+
+// It writes again, because an earlier write or sync may have failed. It does so here and not on a disk thread, where it
+// could undo a later write.
+template <environment Env>
+awaitable<error_code> locked_directory<Env>::sync_watermark() {
+  if (!watermark_syncs_.empty()) co_await watermark_syncs_.join();
+  if (is_watermark_synced_) co_return error_code();
+  const gate::holder exclusive(watermark_syncs_);
+  const auto bytes = encoded_watermark(marked_);
+  const bytes_view view(bytes);
+  error_code ec;
+  watermark_.pwrite(0, {&view, 1}, ec);
+  if (ec) co_return error_code();
+  is_watermark_synced_ = true;
+  ec = co_await watermark_.datasync(options_.sync_where);
+  if (!is_disk_full(ec)) co_return ec;
+  is_watermark_synced_ = false;
+  co_return error_code();
+}
+
+// --- torn tails
+
+template <environment Env>
+awaitable<error_code> locked_directory<Env>::keep_torn_tail(const log_directory& found, const recovery_report& report,
+                                                            std::string& name) {
+  const kept_tails<Env> kept = tails();
+  error_code ec;
+  const std::vector<std::byte> tail = kept.read_tail(found, report, ec);
+  if (ec) co_return ec;
+  const bytes_view content(tail);
+  name = kept.name_for(content);
+  ec = co_await write_temporary(name, std::span(&content, 1));
+  if (!ec) ec = co_await publish(name);
+  if (!ec) kept.remove_surplus();
+  co_return is_disk_full(ec) ? error_code() : ec;
 }
 
 // --- recycled files

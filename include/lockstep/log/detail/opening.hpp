@@ -1,5 +1,5 @@
 // The members of basic_append_log that open and close it. log/recovery.hpp decides what the files mean, and
-// segment_set::recover() removes a torn tail.
+// segment_set::recover() sets a torn tail aside.
 #pragma once
 
 #include "lockstep/async/detail/cancellation_point.hpp"
@@ -57,7 +57,7 @@ auto basic_append_log<Env>::open(Env& env, std::string directory, log_options op
 
 // Makes the files end with report.last_good, durably.
 template <environment Env>
-awaitable<error_code> basic_append_log<Env>::recover(const log_directory& found, const recovery_report& report) {
+awaitable<error_code> basic_append_log<Env>::recover(const log_directory& found, recovery_report& report) {
   error_code ec;
   // D2. The directory may exist already, if the process that created it crashed before this sync.
   if (found.segments.empty()) ec = co_await env_.sync_directory(file_paths::parent(directory()), options_.sync_where);
@@ -71,6 +71,7 @@ awaitable<error_code> basic_append_log<Env>::recover(const log_directory& found,
     ec = co_await segments_.recover(found, report);
     if (!ec) flusher_.resume_after(report.last_good);
   }
+  if (!ec) ec = co_await directory_.sync_watermark();
   co_return ec;
 }
 

@@ -109,8 +109,9 @@ class segment_set {
 
   // --- opening and closing
 
-  /// Adopts the segments of a directory that is not corrupt, without a torn tail, and makes them durable.
-  awaitable<error_code> recover(const log_directory& found, const recovery_report& report);
+  /// Adopts the segments of a directory that is not corrupt, and makes them durable. Sets a torn tail aside, and then
+  /// sets `report.warning`.
+  awaitable<error_code> recover(const log_directory& found, recovery_report& report);
   void release() {
     active_.opened.reset();
     prepared_.clear();
@@ -383,7 +384,7 @@ awaitable<error_code> segment_set<Env>::reset(position start) {
 // F2: after a failed sync, the page cache may hold records that the disk does not. So the unsealed segments are
 // rewritten and synced before anything is acknowledged on top of them.
 template <environment Env>
-awaitable<error_code> segment_set<Env>::recover(const log_directory& found, const recovery_report& report) {
+awaitable<error_code> segment_set<Env>::recover(const log_directory& found, recovery_report& report) {
   error_code ec;
   directory_.adopt_recycled(found.recycled);
   for (const std::string& name : found.leftovers) {
@@ -396,6 +397,8 @@ awaitable<error_code> segment_set<Env>::recover(const log_directory& found, cons
   }
   if (can_reopen(found, report)) co_return co_await reopen(found.segments.back());
 
+  std::string kept_tail;
+  if (report.truncated_from) ec = co_await directory_.keep_torn_tail(found, report, kept_tail);
   for (std::size_t count = found.segments.size(); count > report.kept_segments && !ec; --count) {
     ec = co_await directory_.remove_and_sync(found.segments[count - 1].file);
   }
@@ -413,6 +416,7 @@ awaitable<error_code> segment_set<Env>::recover(const log_directory& found, cons
     const std::size_t page = std::min(mapped.bytes().size(), log_format::segment_header_bytes);
     ec = co_await rewrite(header, mapped.bytes().subspan(page));
   }
+  if (!ec && report.truncated_from) report.warning = directory_.tails().describe(report, kept_tail, options_.sync);
   co_return ec;
 }
 

@@ -101,6 +101,7 @@ awaitable<std::exception_ptr> basic_node<Env>::try_open(Env& env, const node_opt
   if (!recovered.log) {
     co_return std::make_exception_ptr(system_error(errc::corrupt, directory + ": " + recovered.report.reason));
   }
+  if (!recovered.report.warning.empty() && options.on_damage) options.on_damage(recovered.report.warning);
   opened.log = std::move(recovered.log);
 
   first_failure failure;

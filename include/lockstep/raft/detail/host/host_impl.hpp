@@ -38,6 +38,8 @@ awaitable<void> basic_host_base<Env>::start(std::vector<Env*> threads) {
   }
   journal_ = co_await basic_journal<Env>::open(env_, options_.directory, options_.journal);
   co_await lockstep::detail::close_on_failure(parts.add("journal"), journal_->close());
+  const std::string& warning = journal_->recovery().warning;
+  if (!warning.empty() && options_.on_damage) options_.on_damage(0, warning);
   options_.directory = journal_->root();
   options_.group.log.journal = journal_.get();
 

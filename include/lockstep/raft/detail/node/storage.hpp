@@ -158,6 +158,7 @@ awaitable<void> node_storage<Env>::open_data() {
   check_log_exists();
   auto opened = co_await log_type::open(env_, path_of("log"), options_.log);
   if (!opened.log) throw system_error(errc::corrupt, path_of("log") + ": " + opened.report.reason);
+  if (!opened.report.warning.empty() && options_.on_damage) options_.on_damage(opened.report.warning);
   log_ = std::move(opened.log);
   last_at_open_ = log_->last().index;
 }
