@@ -25,6 +25,7 @@
 #include "lockstep/mutant/detail/service.hpp"
 #include "lockstep/mutant/detail/state.hpp"
 #include "lockstep/mutant/detail/takeover.hpp"
+#include "lockstep/mutant/detail/torn_tails.hpp"
 #include "lockstep/mutant/detail/transport.hpp"
 
 #include <array>
@@ -54,7 +55,8 @@ namespace lockstep {
   LOCKSTEP_DETAIL_LOAD_MUTANTS(X)        \
   LOCKSTEP_DETAIL_ENGINE_MUTANTS(X)      \
   LOCKSTEP_DETAIL_GROUP_MUTANTS(X)       \
-  LOCKSTEP_DETAIL_ACCESS_MUTANTS(X)
+  LOCKSTEP_DETAIL_ACCESS_MUTANTS(X)      \
+  LOCKSTEP_DETAIL_TORN_TAIL_MUTANTS(X)
 
 #define LOCKSTEP_DETAIL_MUTANT_ID(id, name, block, bug) id,
 /// One value for each entry of the lists in mutant/detail/.

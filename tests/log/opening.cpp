@@ -104,6 +104,22 @@ TEST(append_log_open, truncates_and_reports_a_torn_tail) {
   EXPECT_EQ(recovered(image), numbered(1, 6));
 }
 
+TEST(append_log_open, of_a_log_that_never_syncs_keeps_no_recycled_file) {
+  faulty_disk disk;
+  const log_options options = small_options(sync_policy::never);
+  {
+    log_process process(disk, options);
+    process.opened().write_up_to(15);
+    process.sync();
+    process.compact(11);
+    process.close();
+  }
+  const std::string recycled = "/log/" + log_files::numbered(1, log_files::recycled_suffix);
+  ASSERT_TRUE(disk.exists(recycled));
+  EXPECT_EQ(recovered(disk, options), numbered(11, 15));
+  EXPECT_FALSE(disk.exists(recycled, view::durable)) << "after a power loss, it could hold lost records";
+}
+
 TEST(append_log_open, reads_only_the_headers_of_sealed_segments) {
   faulty_disk disk;
   {

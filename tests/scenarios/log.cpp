@@ -1,5 +1,6 @@
-// Appends to, truncates, resets and compacts a log while its machine crashes and its disk fails. A second scenario does
-// the same on a disk that loses and corrupts data.
+// Appends to, truncates, resets and compacts a log while its machine crashes and its disk fails. It ends with damage
+// after a power loss (log_aftermath.hpp). A second scenario does the first part on a disk that loses and corrupts data.
+#include "log_aftermath.hpp"
 #include "log_evidence.hpp"
 #include "scenarios.hpp"
 
@@ -492,6 +493,8 @@ void run_log(sim::simulation& of, damage to_disk) {
   const std::uint64_t before = know.acknowledged;
   must(of.in().run_until([&] { return know.acknowledged > before + 10; }, 20s),
        "nothing was acknowledged for 20 s after the faults");
+  one.crash();
+  if (to_disk == damage::none) log_aftermath::run(of);
 }
 
 }  // namespace log_scenario

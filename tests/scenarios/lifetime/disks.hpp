@@ -152,24 +152,33 @@ inline void expire_certificate(site& in) {
   it.host.certificate_has_expired = false;
 }
 
-/// Outside Raft: the member fetches the record, and has replayed its log before it is ready.
+inline std::optional<spot> draw_record(site& in, const machine& it) {
+  for (int draws = 0; draws != 8; ++draws) {
+    const std::optional<spot> at = draw_spot(in, it, /*only_data=*/true);
+    if (at && at->offset >= log_format::segment_header_bytes) return at;
+  }
+  return std::nullopt;
+}
+
+/// Outside Raft: the member fetches the record, and has replayed its log before it is ready. After a power loss the
+/// record is not from the last second, in which damage may pass for a torn tail.
 inline void damage_record(site& in) {
   in.calm();
   machine& it = draw_victim(in, in.members());
   const index_t applied = it.view().applied;
-  in.pass(1s);
+  const bool loses_power = in.random.chance(0.5);
+  std::optional<spot> at = loses_power ? draw_record(in, it) : std::nullopt;
+  in.pass(loses_power ? 2s : 1s);
   const bool has_led = it.leads();
-  it.kill();
+  loses_power ? it.cut_power(in.random()) : it.kill();
   in.users.may_write = true;
   in.dawdle(20s);
-  for (int draws = 0; draws != 8; ++draws) {
-    const std::optional<spot> at = draw_spot(in, it, /*only_data=*/true);
-    if (!at || at->offset < log_format::segment_header_bytes) continue;
+  if (!loses_power) at = draw_record(in, it);
+  if (at && it.host.storage.exists(at->path) && at->offset < it.host.storage.bytes(at->path)->size()) {
     in.tell(it, "has a flipped bit in " + at->text());
     in.will_change_disk(it);
     it.past.hides_damage = true;
     it.host.storage.flip_bit(at->path, at->offset);
-    break;
   }
   in.start(it);
   const bool is_repaired = in.run.in().run_until([&it] { return is_ready(it); }, 40s);
@@ -180,7 +189,8 @@ inline void damage_record(site& in) {
     return in.start(it);
   }
   if (!is_repaired) in.give_up("a damaged member is not repaired");
-  if (it.view().applied < applied && !in.acknowledges_alone()) fail("a member is ready before it has replayed its log");
+  if (loses_power || in.acknowledges_alone()) return;  // the member may not know how far its log was committed
+  if (it.view().applied < applied) fail("a member is ready before it has replayed its log");
 }
 
 /// Outside Raft: a bit of a running follower flips, or one of its sectors turns bad.

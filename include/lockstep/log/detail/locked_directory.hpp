@@ -110,12 +110,13 @@ class locked_directory {
   awaitable<error_code> recycle(index_t first_index);
   /// Renames a recycled file to `to`. Returns false if there is none, or on an error.
   bool reuse_recycled(const std::string& to, error_code& ec);
+  /// Returns whether there were any.
+  bool remove_recycled();
 
  private:
   [[nodiscard]] std::string temporary_path(std::string_view name) const {
     return path(name).append(file_paths::temporary_suffix);
   }
-  bool remove_recycled();
   void describe_shortage(const std::string& name, std::uint64_t bytes);
 
   Env& env_;
@@ -297,7 +298,6 @@ bool locked_directory<Env>::reuse_recycled(const std::string& to, error_code& ec
   return !ec;
 }
 
-// Returns whether there were any.
 template <environment Env>
 bool locked_directory<Env>::remove_recycled() {
   const std::vector<std::string> names = std::exchange(recycled_, {});

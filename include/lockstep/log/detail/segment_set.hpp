@@ -387,6 +387,9 @@ template <environment Env>
 awaitable<error_code> segment_set<Env>::recover(const log_directory& found, recovery_report& report) {
   error_code ec;
   directory_.adopt_recycled(found.recycled);
+  // Under sync_policy::never, a power loss may have given a reused file its old name back. Its records are not stale
+  // (P2), and would return in its next use.
+  if (found.segments[report.kept_segments - 1].header->in_flight_limit == 0) (void)directory_.remove_recycled();
   for (const std::string& name : found.leftovers) {
     env_.remove(directory_.path(name), ec);
     if (ec) co_return ec;
