@@ -75,6 +75,20 @@ TEST(append_log_compaction, acknowledges_appends_between_its_steps) {
   EXPECT_EQ(recovered(disk, options), numbered(71, 96));
 }
 
+TEST(append_log_compaction, takes_several_steps_for_many_small_segments) {
+  faulty_disk disk;
+  log_process process(disk);
+  process.opened().write_up_to(405);
+
+  auto compaction = start(process.io, process.log->compact_prefix(400));
+  ASSERT_TRUE(run_until(process.io, [&] { return process.log->first_index() > 1; }));
+  process.write_up_to(406);
+  EXPECT_LT(process.log->first_index(), 391u);
+  ASSERT_TRUE(run_until(process.io, [&] { return compaction.done(); }));
+  EXPECT_EQ(compaction.result(), 391u);
+  process.close();
+}
+
 TEST(append_log_compaction, keeps_a_segment_whose_successor_would_not_survive_as_the_first) {
   faulty_disk disk;
   const log_options never = small_options(sync_policy::never);

@@ -60,8 +60,9 @@ template <environment Env>
 awaitable<index_t> basic_append_log<Env>::compact_prefix(index_t first_kept) {
   // Appends are not acknowledged during a change of files, so a long compaction lets them through in between.
   constexpr std::uint64_t bytes_at_once = 128 << 20;
+  constexpr std::uint64_t files_at_once = 8;  // each takes a sync of the directory
   const std::size_t at_once =
-      std::max<std::uint64_t>(bytes_at_once / std::max<std::uint64_t>(options_.segment_bytes, 1), 1);
+      std::clamp<std::uint64_t>(bytes_at_once / std::max<std::uint64_t>(options_.segment_bytes, 1), 1, files_at_once);
   while (segments_.size() > at_once + 1 && segments_[at_once].header.first_index() < first_kept) {
     const index_t part = segments_[at_once].header.first_index();
     co_await flusher_.run_exclusive(remove_before(part));
