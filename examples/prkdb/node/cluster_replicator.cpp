@@ -144,6 +144,7 @@ class cluster_replicator final : public replicator {
       if (!each.connected && !each.trouble.empty()) troubles += "; " + members_->name_of(each.id) + ": " + each.trouble;
     }
     if (!now.refused.empty() && troubles.find(now.refused) == std::string::npos) troubles += "; " + now.refused;
+    if (!now.not_ready.empty() && (troubles.empty() || now.refill != 0)) troubles += "; " + now.not_ready;
     if (now.core.leader == 0) into.health.error = (is_cut_off_ ? "fenced: " : "") + (no_leader + troubles);
     if (leads() && !node_.sync.has_been_equal) into.health.error = "catching up: applying its log";
     if (const std::string why = node_.why_no_member(); !why.empty()) {
