@@ -30,12 +30,13 @@ class Readiness(Case):
 
     def begin(self, system: System) -> None:
         system.start()
+        for node in system.running:  # each shard has its group's id then
+            until(lambda: system.fetch(node, "/readyz")[0] == 200)
         system.put("saved")
         system.expect("saved")
 
     def empty_two_nodes(self, system: System) -> None:
         self.begin(system)
-        until(lambda: system.fetch(3, "/readyz")[0] == 200)
         system.lose(1, 2)
         system.stop(3)  # as their leader it would fill them
         system.start(3)
