@@ -122,8 +122,8 @@ TEST_F(sequencer_load, a_burst_gets_its_results_although_the_next_leader_remembe
   ASSERT_NO_FATAL_FAILURE(start(1000, 100ms));
   in.run_for(1s);
   submit(1, 400, 10);
-  ASSERT_TRUE(in.run_until([this] { return status(2).durable == 400; }, 2s));
-  ASSERT_GT(pending, static_cast<int>(sender_limits().window));
+  const auto unanswered = [this] { return static_cast<int>(status(2).durable) - seats[1].applied; };
+  ASSERT_TRUE(in.run_until([&] { return unanswered() > static_cast<int>(sender_limits().window); }, 2s));
   node(3).crash();
   EXPECT_TRUE(ends_within(5s));
   EXPECT_EQ(seats[1].applied, 400);

@@ -25,6 +25,10 @@ class service_parts : public engine_fixture {
   void crash_all() {
     for (const node_id id : {1U, 2U, 3U}) group.member(id).crash();
   }
+  void restart(std::initializer_list<node_id> ids) {
+    for (const node_id id : ids) group.member(id).start();
+    run.in().run_for(3s);
+  }
   /// The path that ends with `name`, which must exist.
   std::string path_of(node_id id, const std::string& name) {
     for (const std::string& each : group.member(id).storage.files()) {
@@ -48,7 +52,7 @@ TEST_P(service_parts, a_follower_without_its_log_is_repaired) {
   write_three();
   group.member(2).crash();
   lose(2, "log");
-  start<counting>({2});
+  restart({2});
   run.in().run_for(10s);
   EXPECT_EQ(show<counting>(2, total()), 3);
 }
@@ -57,7 +61,7 @@ TEST_P(service_parts, a_majority_without_its_logs_founds_nothing) {
   write_three();
   crash_all();
   for (const node_id id : {1U, 2U}) lose(id, "log");
-  start<counting>({1, 2});
+  restart({1, 2});
   EXPECT_FALSE(takes_writes());
 }
 
@@ -66,7 +70,7 @@ TEST_P(service_parts, a_directory_of_an_earlier_release_gains_its_list) {
   write_three();
   crash_all();
   for (const node_id id : {1U, 2U, 3U}) lose(id, "parts");
-  start<counting>();
+  restart({1, 2, 3});
   EXPECT_TRUE(takes_writes());
   const std::vector<std::byte> list = *group.member(1).storage.bytes(path_of(1, "parts"));
   EXPECT_THAT(std::string(as_text(list)), ContainsRegex(GetParam() == "shipping" ? "^log\nrole\n\n" : "^order\n\n"));
@@ -79,15 +83,18 @@ TEST_P(service_parts, a_member_that_waits_does_not_count_after_the_loss_of_the_f
     const std::string directory = file_paths::parent(path_of(2, "hard_state"));
     group.member(2).crash();
     group.member(2).storage.lose(directory);
-    group.run_version<counting>(2);
+    group.member(2).start();
     wait_until([&] { return group.member(2).storage.exists(directory + "/parts"); });
   }
   crash_all();
   lose(2, is_raft() ? "unfilled" : "role");
-  start<counting>({2, 3});
+  restart({2, 3});
   auto client = client_of<counting>();
   if (!is_raft()) (void)get(client.untyped().transfer(3, 20s));
   EXPECT_FALSE(takes_writes());
+  restart({1});
+  if (!is_raft()) (void)get(client.untyped().transfer(1, 20s));
+  EXPECT_TRUE(takes_writes());
 }
 
 TEST(checked_file, each_seal_finds_each_flipped_bit_and_each_cut) {

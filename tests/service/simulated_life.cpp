@@ -182,8 +182,8 @@ TYPED_TEST(simulated_life, runs_the_options_and_the_leaders_work_of_the_program)
   const auto scenario = [&](sim::simulation& run) {
     sim::lifetime<TypeParam>(run, this->visit_with(bug::none), configure, on_open);
   };
-  EXPECT_EQ(this->report_of(scenario, 1), "");
-  EXPECT_EQ(configured, 1);
+  EXPECT_EQ(this->report_of(scenario, 3), "");
+  EXPECT_EQ(configured, 3);
   EXPECT_GE(workers.size(), 2U);
 }
 

@@ -286,9 +286,9 @@ TEST(chat_node_program, a_torn_or_missing_transcript_is_rewritten) {
 TEST(chat_node_program, each_way_to_elect_keeps_its_own_order_in_one_directory) {
   chat_group group(1);
   for (const index_t number : {1u, 2u, 3u}) {
-    for (const std::vector<std::string>& flags : {std::vector<std::string>(), {"--election", "raft"}}) {
-      group.start_all(flags);
-      const std::string text = "Message " + std::to_string(number) + (flags.empty() ? " of bully" : " of raft");
+    for (const std::string election : {"bully", "raft"}) {
+      group.start_all({"--election", election, "--switch-from", election == "raft" ? "bully" : "raft"});
+      const std::string text = "Message " + std::to_string(number) + " of " + election;
       EXPECT_EQ(chat_client(default_client).say(group.address(1), {text}), numbers{number});
       EXPECT_EQ(group.stop(1), 0) << group.node(1).describe();
       const run_result proven = run({chat_group::program("chat_log"), "verify", group.messages(1)});
