@@ -120,6 +120,20 @@ TEST(append_log_open, of_a_log_that_never_syncs_keeps_no_recycled_file) {
   EXPECT_FALSE(disk.exists(recycled, view::durable)) << "after a power loss, it could hold lost records";
 }
 
+TEST(append_log_open, needs_no_space_after_a_close_even_if_the_last_segment_is_empty) {
+  faulty_disk disk;
+  {
+    log_process process(disk);
+    process.opened().write_up_to(3);
+    process.reset(process.log->last());
+    process.close();
+  }
+  disk.set_capacity(disk.used());
+  log_process process(disk);
+  EXPECT_EQ(process.opened().log->last().index, 3u);
+  process.close();
+}
+
 TEST(append_log_open, reads_only_the_headers_of_sealed_segments) {
   faulty_disk disk;
   {

@@ -429,7 +429,7 @@ bool segment_set<Env>::can_reopen(const log_directory& found, const recovery_rep
   if (report.verdict != log_verdict::clean || report.last_good != found.watermark) return false;
   if (count_unsealed(found.segments, found.watermark) != 1) return false;
   const segment_header& header = *found.segments.back().header;
-  if (header.base == report.last_good) return false;
+  if (header.base == report.last_good && header.in_flight_limit == 0) return false;  // its header was not synced
   return syncs() ? header.in_flight_limit >= in_flight_limit() : header.in_flight_limit == 0;
 }
 
