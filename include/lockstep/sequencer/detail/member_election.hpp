@@ -75,7 +75,12 @@ template <environment Env>
 awaitable<void> basic_member<Env>::watch_leadership() {
   for (time_point agreed_at = env_.now(); !gate_.is_closed();) {
     if (is_disk_full_ || ordering_->lacks_space_in()) co_await mind_full_disk();
-    if (elector_->leads() && !certificate_trouble(env_).empty()) co_await mind_certificate();
+    if (certificate_trouble(env_).empty()) {
+      keeps_lead_until_ = {};
+      kept_epoch_ = 0;
+    } else if (elector_->leads()) {
+      co_await mind_certificate();
+    }
     if (disk_holds_up_group()) {
       warn("the disk of this node does not finish a write, so it steps down as leader. Check the disk");
       elector_->suspend();
