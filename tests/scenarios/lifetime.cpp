@@ -116,6 +116,7 @@ std::vector<procedure> procedures() {
       {"recover", recover, raft_only, when_healthy, has_survivor},
       {"damage", damage, raft_only, when_healthy, has_three_voters, 3},
       {"damage and lag", damage_beside_laggard, raft_only, when_healthy, has_three_voters, 2},
+      {"damage after power loss", damage_record, raft_only, when_healthy, has_three_voters, 2},
       {"lost tails", lose_tails, raft_only, when_healthy, has_three_voters, 3},
 
       {"emptied disk", empty_disk, fixed, with_margin, has_two_voters, 4},

@@ -34,6 +34,8 @@ inline void back_up(site& in) {
   const bool is_cut = in.random.chance(0.5);
   if (is_cut) cut_console(in);
   made.files = life::take_backup(in);
+  while (made.promised && (made.promised->is_excused || in.known.may_be_lost(*made.promised)))
+    made.promised = made.promised->parent;
   in.backups.push_back(std::move(made));
   in.run.tell("  backup " + std::to_string(in.backups.size()) + " is made");
   if (is_cut) in.pass(1s);

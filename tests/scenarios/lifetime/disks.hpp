@@ -160,17 +160,18 @@ inline std::optional<spot> draw_record(site& in, const machine& it) {
   return std::nullopt;
 }
 
-/// Outside Raft: the member fetches the record, and has replayed its log before it is ready. After a power loss the
-/// record is not from the last second, in which damage may pass for a torn tail.
+/// The member fetches the record, and has replayed its log before it is ready. After a power loss the record is not
+/// from the last second, in which damage may pass for a torn tail.
 inline void damage_record(site& in) {
   in.calm();
   machine& it = draw_victim(in, in.members());
   const index_t applied = it.view().applied;
-  const bool loses_power = in.random.chance(0.5);
+  const bool loses_power = in.kind == engine::raft || in.random.chance(0.5);
   std::optional<spot> at = loses_power ? draw_record(in, it) : std::nullopt;
   in.pass(loses_power ? 2s : 1s);
   const bool has_led = it.leads();
   loses_power ? it.cut_power(in.random()) : it.kill();
+  it.host.storage.settle();
   in.users.may_write = true;
   in.dawdle(20s);
   if (!loses_power) at = draw_record(in, it);

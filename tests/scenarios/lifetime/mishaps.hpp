@@ -156,8 +156,9 @@ inline void stop_and_damage(site& in, machine& it) {
     it.cut_power(in.random());
     lose_snapshots(in, it);
   } else {
-    in.tell(it, "is killed");  // a power loss would also take the evidence of what the log had
+    in.tell(it, "is killed");
     it.kill();
+    it.host.storage.settle();  // or a power loss before its start could make the damage pass for a torn tail
     if (in.random.chance(0.7)) return damage_any_file(in, it);
     lose_part(in, it);
     it.past.may_refuse = true;
@@ -264,6 +265,7 @@ inline void lose_tails(site& in) {
     in.tell(*each, "has zeros from " + from.text());
     std::fill(bytes.begin() + static_cast<std::ptrdiff_t>(from.offset), bytes.end(), std::byte{0});
     in.will_change_disk(*each);
+    each->host.storage.settle();
     each->host.storage.replace(last, bytes);
     each->past.is_damaged = true;
   }

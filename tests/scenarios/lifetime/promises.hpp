@@ -42,6 +42,8 @@ class promises {
   /// @param is_promoted  it leads, although it takes no writes until its followers connect.
   void look_at(machine& it, bool is_promoted = false) {
     note_rivals();
+    const duration leaderless_since = std::min(leaderless_since_, in_.now());
+    leaderless_since_ = in_.leader() ? duration::max() : leaderless_since;
     const bool leads = it.leads() || is_promoted;
     if (!it.is_up() || (in_.kind != engine::sequencer && !leads)) return;
     const epoch_t term = it.view().term;
@@ -51,7 +53,7 @@ class promises {
     const bool is_first_since_start = std::exchange(files_[it.id].led_in_life, it.host.lives()) != it.host.lives();
     if (same && same->of == it.id && same->number > files_[it.id].forgotten_reign) {
       same->has_led = same->has_led || it.leads();
-      if (is_first_since_start) excuse_old_record();  // under shipping, a restart keeps the term
+      if (is_first_since_start) excuse_old_record(leaderless_since);  // under shipping, a restart keeps the term
       if (in_.kind == engine::shipping && !is_promoted) require_comparison(it, term);
       return;
     }
@@ -66,7 +68,7 @@ class promises {
     if (sought) note_reach(begun, *sought);
     if (!begun.is_forced && (!sought || sought->by == it.its_rule)) require_quorum(it, term);
     note_rivals();
-    excuse_old_record();
+    excuse_old_record(leaderless_since);
   }
 
   /// A leader that may go on beside its successor also keeps its clients' sessions.
@@ -158,9 +160,9 @@ class promises {
   machine& at(node_id id) { return all_.at(id - 1); }
 
   // A leader continues from the time of its last record, however long that was on its way.
-  void excuse_old_record() {
-    const auto was_out_of_reach = [this](const machine& each) {
-      return std::max(each.troubled_until, in_.faults_end) + 3s > in_.now();
+  void excuse_old_record(duration leaderless_since) {
+    const auto was_out_of_reach = [&](const machine& each) {
+      return std::max(each.troubled_until, in_.faults_end) + 3s > leaderless_since;
     };
     if (std::any_of(all_.begin(), all_.end(), was_out_of_reach)) check_.excuse_pause();
   }
@@ -304,6 +306,7 @@ class promises {
   std::deque<machine>& all_;
   lineage& known_;
   checker& check_;
+  duration leaderless_since_ = duration::max();
   bool has_rival_ = false;
   duration rival_seen_at_ = -1h;
   duration last_asked_ = -1h;

@@ -54,6 +54,7 @@ inline void roll_out_edit(site& in) {
   for (machine* each : all) {
     if (!stops_all && each->is_on() && each->leads() && in.random.chance(0.6)) continue;
     in.restart(*each);
+    each->troubled_until = std::max(each->troubled_until, in.now());  // the members with old options refuse it
     in.dawdle(stops_all ? 5s : 2s);
   }
 }

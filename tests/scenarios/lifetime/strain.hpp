@@ -14,9 +14,11 @@ inline void draw_links(site& in, duration longest_round_trip) {
               in_words(2 * links.latency));
 }
 
-/// With sync_on::caller, docs/load.md limits the syncs of one batch. On the smallest segments each record takes three.
+/// docs/load.md limits the syncs of one batch. On the smallest segments each record takes three.
 inline duration draw_sync_time(site& in, duration most) {
-  return up_to(in.random, in.with.node.log.sync_where == sync_on::caller ? 1ms : most);
+  const log_options& log = in.with.node.log;
+  if (log.segment_bytes <= log_format::segment_header_bytes) most = std::min<duration>(most, 10ms);
+  return up_to(in.random, log.sync_where == sync_on::caller ? 1ms : most);
 }
 
 /// Some groups spend their whole life on slow links and disks.
