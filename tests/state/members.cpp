@@ -238,6 +238,23 @@ TEST_F(shipping_member, a_deposed_leader_that_is_writing_such_a_snapshot_sets_it
   EXPECT_THAT(events(1), HasSubstr("the whole state in /data/set-aside-"));
 }
 
+TEST_F(shipping_member, a_promotion_counts_with_a_leader_of_which_the_node_has_no_record_yet) {
+  start_all();
+  write_at(1, 3);
+  ASSERT_TRUE(comes_to_agree());
+  machine(3).crash();
+  world.net().isolate(machine(1));
+  (void)promote(2);
+  const position unshipped = write_at(2).at;
+  world.net().rejoin(machine(1));
+  while (at(1)->member->leads()) world.run_for(100us);
+  machine(2).crash();
+  start(3);
+  ASSERT_LT(log(1).last().epoch, unshipped.epoch);
+  EXPECT_THAT(promote(1), HasSubstr("it is node 2"));
+  EXPECT_GT(write_at(1).at.epoch, unshipped.epoch);
+}
+
 TEST_F(shipping_member, a_leader_that_returns_after_a_promotion_takes_no_write) {
   start_all();
   machine(1).crash();

@@ -114,7 +114,11 @@ template <environment Env>
 awaitable<void> basic_node<Env>::carry_out(promotion& order) {
   try {
     const detail::replies found = co_await prepare(order);
-    require(core_.surveyed(own_summary(), found.all, order.forces));
+    summary own = own_summary();
+    // A leader of which this node has only heard may have writes too, and its epoch is taken.
+    if (successor().database == latest().database && successor().epoch > own.highest().epoch)
+      own.promised = successor();
+    require(core_.surveyed(own, found.all, order.forces));
     take({});
     co_await succeed(found.all, order);
     if (!order.loss.empty()) program_.report({about::leader, true, "promoted with a possible loss: " + order.loss});
