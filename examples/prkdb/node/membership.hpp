@@ -26,6 +26,7 @@ class membership {
   std::string address_for_clients(node_id number);
   [[nodiscard]] member_role own_role() const;
   [[nodiscard]] bool knows_leader() const { return raft_.core().leader() != 0; }
+  [[nodiscard]] bool awaits_repair() const { return raft_.core().must_refill() != 0; }
 
   member_list known();
   /// @throws error: unavailable.

@@ -79,6 +79,7 @@ std::string node::why_no_member() {
   const member_role own = cluster != nullptr ? cluster->own_role() : member_role::none;
   if (own == member_role::removed) return "no longer a member: it was removed from the cluster";
   if (own != member_role::joining) return {};
+  if (cluster->awaits_repair()) return "waiting for its repair: it has lost records, and needs a leader to send them";
   return cluster->knows_leader() ? "joining: catching up with the leader"
                                  : "not a member yet: waiting for 'prkdb members add', and for the leader to connect";
 }
