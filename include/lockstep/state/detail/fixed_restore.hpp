@@ -5,6 +5,7 @@
 #pragma once
 
 #include "lockstep/async/detail/close_on_failure.hpp"
+#include "lockstep/base/detail/linkage.hpp"
 #include "lockstep/log/append_log.hpp"
 #include "lockstep/state/detail/backup_format.hpp"
 #include "lockstep/storage/commit_file.hpp"
