@@ -65,6 +65,14 @@ TEST_P(service_parts, a_majority_without_its_logs_founds_nothing) {
   EXPECT_FALSE(takes_writes());
 }
 
+TEST_P(service_parts, a_group_without_any_log_founds_nothing) {
+  write_three();
+  crash_all();
+  for (const node_id id : {1U, 2U, 3U}) lose(id, "log");
+  restart({1, 2, 3});
+  EXPECT_FALSE(takes_writes());
+}
+
 TEST_P(service_parts, a_directory_of_an_earlier_release_gains_its_list) {
   if (is_raft()) GTEST_SKIP() << "the term in its hard state shows that it has had a log";
   write_three();

@@ -86,10 +86,15 @@ std::size_t core<Log>::count_complete_logs() const {
   return complete;
 }
 
-// Only complete logs count. Once all members have answered, waiting cannot bring a better order.
+// Only complete logs count. Once all members have answered, waiting cannot bring a better order. But if each has lost
+// its whole log, there is no order to continue.
 template <core_log Log>
 bool core<Log>::has_enough_answers() const {
-  if (std::get<taking_over>(state_).answers.size() + 1 == options_.members.size()) return true;
+  const auto& answers = std::get<taking_over>(state_).answers;
+  const auto has_lost_all = [](const auto& log) { return log.lost && log.last.index == 0; };
+  if (answers.size() + 1 == options_.members.size()) {
+    return !hard_.lost || last_.index != 0 || !std::all_of(answers.begin(), answers.end(), has_lost_all);
+  }
   return count_complete_logs() >= (options_.quorum_acks ? options_.members.quorum() : 1);
 }
 

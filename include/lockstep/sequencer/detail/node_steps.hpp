@@ -179,7 +179,10 @@ awaitable<void> basic_node<Env>::start_over() {
 template <environment Env>
 void basic_node<Env>::report_refill(bool lost) {
   if (!lost) ++repairs_;
-  if (options_.on_damage) options_.on_damage(lost ? detail::loss_text(options_) : "the log is repaired from the group");
+  if (!options_.on_damage) return;
+  const bool may_lack = core_->role() == role::leader && core_->may_lack_records();
+  const std::string caveat = may_lack ? ", but may lack acknowledged records that only the lost logs had" : "";
+  options_.on_damage(lost ? detail::loss_text(options_) : "the log is repaired from the group" + caveat);
 }
 
 // --- replacing the core
