@@ -208,15 +208,18 @@ class log_mender {
 
   awaitable<void> replace_in(const segment_header& segment, index_t last, const log_copies& copies) {
     file_place at{segment.first_index(), log_format::segment_header_bytes, segment.base};
+    // A file that was cut short has no trace of its records. A fixed leader cannot move it away, and takes the copies
+    // that lead to its watermark.
+    const position known = options_.asks_followers ? files_.watermark() : position();
     while (at.before.index < last) {
       co_await asio::post(env_.get_executor(), use_awaitable);
       if (!files_.read(at, last, reread_bytes).empty()) continue;
       if (last == no_end && files_.ends_at(at)) {
         // In a recycled file, a last record with a damaged header looks like the file's earlier contents.
         last = files_.watermark().index;
-        if (!segment.has(log_format::recycled) || at.before.index >= last) co_return;
+        if (at.before.index >= (segment.has(log_format::recycled) ? last : known.index)) co_return;
       }
-      const record_patch found = co_await fetch_patch(copies, files_, at, last);
+      const record_patch found = co_await fetch_patch(copies, files_, at, last, known);
       if (found.records.empty()) {
         lacks_records_ = true;
         co_return;

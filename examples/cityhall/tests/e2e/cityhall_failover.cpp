@@ -92,6 +92,17 @@ TEST_F(cityhall_pair, both_keep_their_new_roles_under_their_old_command_lines) {
   expect_to_follow(referred, *second);
 }
 
+TEST_F(cityhall_pair, a_leader_whose_log_was_cut_short_is_repaired) {
+  const std::string segment = dir / "first/log/00000000000000000001.seg";
+  for (const char* const key : {"kept", "halved", "gone"}) expect_to_follow(*second, *first, key);
+  ASSERT_EQ(first->interrupt(), 0);
+  std::ifstream whole(segment);
+  std::filesystem::resize_file(segment, std::string(std::istreambuf_iterator<char>(whole), {}).find("halved"));
+  first.emplace(as_leader);
+  for (const char* const key : {"kept", "halved", "gone"}) EXPECT_EQ(get(first->clients(), key), "value\n");
+  expect_to_follow(*second, *first, "later");
+}
+
 TEST_F(cityhall_pair, a_leader_on_an_older_copy_fetches_what_it_has_lost) {
   first.reset();
   std::filesystem::copy(dir / "first", dir / "older", std::filesystem::copy_options::recursive);
