@@ -64,7 +64,9 @@ node_directory::~node_directory() {
 awaitable<void> node_directory::require_layout(std::string layout) const {
   const auto found = map("layout");
   const lockstep::detail::directory_parts<env> parts(env_, path_);
-  if (parts.lists("layout") && (!found || found->bytes().empty())) {
+  const std::string_view stored = found ? as_text(found->bytes()) : std::string_view();
+  const bool is_cut_short = stored.size() <= layout.find('/') + 1 && layout.starts_with(stored);
+  if (parts.lists("layout") && is_cut_short) {
     throw parts.loss_of(
         "layout", "If this node's options are unchanged, write the text '" + layout + "' into it, without a line end");
   }
@@ -75,9 +77,9 @@ awaitable<void> node_directory::require_layout(std::string layout) const {
       throw error(fault::invalid, path_ + " holds another program's data; choose an empty directory");
     }
   }
-  if (found && as_text(found->bytes()) != layout) {
-    throw error(fault::invalid, path_ + " was made as '" + std::string(as_text(found->bytes())) +
-                                    "', and cannot be used as '" + layout + "'");
+  if (found && stored != layout) {
+    throw error(fault::invalid,
+                path_ + " was made as '" + std::string(stored) + "', and cannot be used as '" + layout + "'");
   }
   std::error_code ec;
   if (!found) {

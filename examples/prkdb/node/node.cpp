@@ -174,7 +174,7 @@ node_status node::status() {
   now.health.last_sync = now.state.last_sync_ts = synced.time_since_epoch() / std::chrono::seconds(1);
   now.health.lag_seconds = seconds_of(lag());
   if (!is_running) {
-    now.health.error = why_stopped;
+    now.health.error = is_starting ? "it is starting: it opens or repairs its files" : why_stopped;
     return now;
   }
   now.state.connected = now.leads || sync.connected;

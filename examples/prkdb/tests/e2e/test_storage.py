@@ -110,6 +110,8 @@ class Storage(Test):
         (self.root / "away").rename(leader.data / "log")
         self.assertEqual(len(leader.start().records()), 1)
         leader.stop()
+        os.truncate(leader.data / "layout", 20)
+        self.assertIn("write the text", self.cli(*command, code=7))
         (leader.data / "layout").unlink()
         self.assertIn("layout is missing", self.cli(*command, code=7))
 
