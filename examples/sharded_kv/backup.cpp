@@ -89,7 +89,12 @@ awaitable<void> restore_shards(real::env& env, const command_line& given) {
     options.id = given.id;
     options.directory = folder_in(data.path, shard);
     options.log = raft::host_options().group.log;
-    (void)co_await raft::restore_group(env, folder_in(given.backup, shard), options);
+    try {
+      (void)co_await raft::restore_group(env, folder_in(given.backup, shard), options);
+    } catch (const system_error&) {
+      if (!std::filesystem::exists(folder_in(data.path, 0))) env.remove(marker, ec);  // nothing is written yet
+      throw;
+    }
   }
   env.remove(marker, ec);
   if (ec) throw system_error(ec, "cannot remove " + marker);
