@@ -64,13 +64,18 @@ monitored monitor(const room& here, const order& messages, const std::string& di
 }
 
 // Each election has its own log, so a forgotten flag would begin a second chat.
-awaitable<void> require_same_election(real::env& env, const node_command& command, const std::string& directory) {
+awaitable<void> require_same_election(real::env& env, const node_command& command, const std::string& directory,
+                                      spdlog::logger& log) {
   const bool is_raft = command.election == "raft";
   const std::string own = is_raft ? "raft" : "order";
   const std::string other = is_raft ? "order" : "raft";
   const std::string former = is_raft ? "bully" : "raft";
   lockstep::detail::directory_parts<real::env> parts(env, directory);
   const bool was_other = parts.lists(other) || (!parts.lists(own) && !parts.is_present(own) && parts.is_present(other));
+  if (!was_other && !parts.lists(own) && parts.is_present(other)) {
+    log.warn("{} has the logs of both elections, and no record of which one ran last. This node uses --election {}",
+             directory, command.election);
+  }
   if (!was_other) co_return;
   if (command.switch_from != former) {
     throw system_error(errc::wrong_cluster,
@@ -93,7 +98,7 @@ awaitable<void> serve_node(real::env& env, stop_signal& signal, const node_comma
   log.storage->info("This node's data is in {} ({})", data.path, data.is_new ? "new" : "used before");
   // The lock also protects the transcript beside the directory, so it is taken first.
   const real::file_lock only_process = raft::lock_node_directory(env, directory);
-  co_await require_same_election(env, command, directory);
+  co_await require_same_election(env, command, directory, *log.storage);
   transcript written(directory + "_messages.jsonl");
   if (written.dropped() != 0) log.storage->warn("{}: {}; it is rewritten from there", written.path(), written.flaw());
 

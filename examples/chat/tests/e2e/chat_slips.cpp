@@ -117,6 +117,10 @@ TEST(chat_slips, a_start_with_the_other_election_is_refused_unless_the_switch_is
   refuses({"--election", "raft"}, "has the messages of --election bully");
   group.start_all({"--election", "raft", "--switch-from", "bully"});
   EXPECT_EQ(chat_client(101).say(group.address(1), {"three"}), numbers{3});
+  EXPECT_EQ(group.stop(1), 0);
+  std::filesystem::remove(group.log_dir() + "/node_1/parts");
+  group.start_all();
+  (void)group.node(1).err().wait_for("WARNING - .*has the logs of both elections");
 }
 
 TEST(chat_slips, the_only_node_does_not_start_without_its_log) {
