@@ -87,8 +87,8 @@ class Backup(Case):
         self.follow("sharded-backup", nodes=system.peers(), backup="backup")
         system.lose()
 
-        def expect_refusal(reason: str) -> None:
-            done = self.attempt(*shell(page.block("sharded-restore"), backup="backup", id=1, data=system.data(1)))
+        def expect_refusal(reason: str, node: int = 1) -> None:
+            done = self.attempt(*shell(page.block("sharded-restore"), backup="backup", id=node, data=system.data(1)))
             self.assertEqual(done.returncode, 1, done.stderr)
             self.assertIn(reason, done.stderr)
 
@@ -98,6 +98,7 @@ class Backup(Case):
         expect_refusal("not of 'sharded_kv in 2 shards/1'")
         (self.root / "backup/group-1").unlink()
         (self.root / "aside").rename(self.root / "backup/group-1")
+        expect_refusal("node 7 is no voter", node=7)
         for node in system.founders:
             self.follow("sharded-restore", backup="backup", id=node, data=system.data(node))
         expect_refusal("is not empty")
