@@ -8,7 +8,6 @@
 
 #include <lockstep/async/first_failure.hpp>
 #include <lockstep/raft/hard_state_file.hpp>
-#include <lockstep/storage/detail/directory_parts.hpp>
 
 #include <filesystem>
 
@@ -61,29 +60,6 @@ monitored monitor(const room& here, const order& messages, const std::string& di
   made.directory = [directory] { return directory; };
   made.repairs = [&messages] { return messages.repairs(); };
   return made;
-}
-
-// Each election has its own log, so a forgotten flag would begin a second chat.
-awaitable<void> require_same_election(real::env& env, const node_command& command, const std::string& directory,
-                                      spdlog::logger& log) {
-  const bool is_raft = command.election == "raft";
-  const std::string own = is_raft ? "raft" : "order";
-  const std::string other = is_raft ? "order" : "raft";
-  const std::string former = is_raft ? "bully" : "raft";
-  lockstep::detail::directory_parts<real::env> parts(env, directory);
-  const bool was_other = parts.lists(other) || (!parts.lists(own) && !parts.is_present(own) && parts.is_present(other));
-  if (!was_other && !parts.lists(own) && parts.is_present(other)) {
-    log.warn("{} has the logs of both elections, and no record of which one ran last. This node uses --election {}",
-             directory, command.election);
-  }
-  if (!was_other) co_return;
-  if (command.switch_from != former) {
-    throw system_error(errc::wrong_cluster,
-                       fmt::format("{} has the messages of --election {}. To leave them, and use the separate log of "
-                                   "--election {}, add --switch-from {} on all nodes",
-                                   directory, former, command.election, former));
-  }
-  co_await parts.forget(other);
 }
 
 }  // namespace

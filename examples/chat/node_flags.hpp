@@ -9,6 +9,8 @@
 #include <lockstep/service/operator_rule.hpp>
 #include <lockstep/stop_signal.hpp>
 
+#include <spdlog/fwd.h>
+
 #include <chrono>
 #include <optional>
 #include <string>
@@ -40,6 +42,10 @@ config load(const node_command& command, own_seed self);
 
 /// The flags that must be equal on all nodes, as text.
 std::string flags_of(const node_command& command);
+
+/// Each election has its own log, so a forgotten flag would begin a second chat. @throws system_error: wrong_cluster.
+awaitable<void> require_same_election(real::env& env, const node_command& command, const std::string& directory,
+                                      spdlog::logger& log);
 
 /// Serves until the signal comes.
 awaitable<void> serve_node(real::env& env, stop_signal& signal, const node_command& command, const config& with);
