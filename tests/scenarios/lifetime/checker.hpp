@@ -107,7 +107,7 @@ class checker {
     for (applied_write* at = &known; at && !is_in_journal(at->is); at = at->parent) branch.push_back(at);
     for (const applied_write* each : branch) check_effect(each->is.id);
     if (branch.empty()) return known;
-    const auto fork = journal_.begin() + static_cast<std::ptrdiff_t>(branch.back()->is.place) - 1;
+    const auto fork = journal_.begin() + static_cast<std::ptrdiff_t>(branch.back()->is.place - 1);
     if (fork != journal_.end()) {
       const std::string clash =
           "two histories: " + source + " has " + in_words(branch.back()->is) + " instead of " + in_words((*fork)->is);
