@@ -260,8 +260,10 @@ inline void lose_majority(site& in) {
 /// delivered, also after a restart.
 inline void roll_back_majority(site& in) {
   in.calm();
-  const applied_write* const promised = in.check.now().newest;
+  const applied_write* promised = in.check.now().newest;
   in.await_health();
+  // The step before may have lost it, and no client has seen that yet.
+  while (promised && (promised->is_excused || in.known.may_be_lost(*promised))) promised = promised->parent;
   site::machines others = in.members();
   machine& keeper = *others.back();
   others.pop_back();

@@ -51,11 +51,12 @@ inline void add_with_wrong_build(site& in, machine& it) {
   in.promote(it);
 }
 
-/// Whether a removed node may be added again as it is. A build that declares its oldest version may refuse its data.
+/// Whether a removed node may be added again as it is. A build that declares its oldest version may refuse its data,
+/// and one that does not cannot tell that it lacks the code for it.
 inline bool can_rejoin(site& in, const machine& it) {
   const machine& voter = in.at(*in.voter_ids.begin());
-  return (!in.current.is_guarded || in.current.oldest == 0) && it.is_up() && voter.is_up() &&
-         it.status().group == voter.status().group;
+  if (!it.is_up() || !voter.is_up() || it.status().group != voter.status().group) return false;
+  return in.current.oldest == 0 || (!in.current.is_guarded && it.state().read(look()).version >= in.current.oldest);
 }
 
 /// @return false if the operator has stopped halfway.
