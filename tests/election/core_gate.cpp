@@ -197,6 +197,18 @@ TEST(election_gate, a_node_stops_when_it_sees_two_leaders_of_one_epoch) {
   EXPECT_EQ(c[3].receive(other, c.now).broken, "nodes 3 and 2 both lead epoch 1");
 }
 
+TEST(election_gate, where_consents_may_be_lost_a_second_leader_learns_of_the_first) {
+  core_options chosen;
+  chosen.outlasts_lost_consents = true;
+  cluster c(3, chosen);
+  c.elect();
+  const effects& answered = c[1].receive(c.made(message_type::heartbeat, 2, 1), c.now);
+  EXPECT_EQ(answered.broken, "");
+  ASSERT_EQ(answered.send.size(), 1u);
+  EXPECT_EQ(answered.send[0].leader, 3u);
+  EXPECT_EQ(c[1].leader(), 3u);
+}
+
 TEST(election_gate, a_majority_is_counted_among_the_current_members) {
   cluster c(3);
   c.elect();

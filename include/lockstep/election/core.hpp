@@ -79,6 +79,11 @@ struct core_options {
   instant heartbeat_interval = std::chrono::milliseconds(100);
   /// Needs the gate, and a driver that calls disconnected() only for a process that has ended. The elector sets it.
   bool leases = false;
+  /// @cond
+  // Not part of the interface: the sequencer's emptied members forget their consents, and its logs tell two leaders of
+  // one epoch apart. So the second one is sent to a later epoch, and no node stops.
+  bool outlasts_lost_consents = false;
+  /// @endcond
 };
 
 /// A change of leadership, for the application or its log.

@@ -392,6 +392,7 @@ awaitable<void> basic_member<Env>::open_elector() {
   co_await parts.add("order");
   election::elector_options electing = options_.electing;
   electing.core.majority_gate = options_.majority_gate;
+  electing.core.outlasts_lost_consents = true;
   electing.core.heartbeat_interval = options_.heartbeat_interval;
   electing.core.election_timeout = options_.leader_timeout;
   electing.core.answer_timeout = options_.leader_timeout / 4;

@@ -222,7 +222,8 @@ LOCKSTEP_SEQUENCER_DECL void core::on_leader_message(const message& in) {
   bool is_followed = in.epoch >= hard_.epoch;
   const node_id known = leader();
   if (in.epoch == hard_.epoch && options_.majority_gate) {
-    if (known != 0 && known != in.from) {
+    is_followed = known == 0 || known == in.from;
+    if (!is_followed && !options_.outlasts_lost_consents) {
       effects_.broken = "nodes " + std::to_string(known) + " and " + std::to_string(in.from) + " both lead epoch " +
                         std::to_string(hard_.epoch);
       return;
@@ -239,7 +240,7 @@ LOCKSTEP_SEQUENCER_DECL void core::on_leader_message(const message& in) {
   }
   message& reply = send(in.from, message_type::heartbeat_reply);
   reply.round = in.round;
-  reply.leader = in.epoch == reply.epoch && !is_followed ? hard_.agreed : leader();
+  reply.leader = in.epoch == reply.epoch && !is_followed && !options_.majority_gate ? hard_.agreed : leader();
 }
 
 LOCKSTEP_SEQUENCER_DECL void core::on_heartbeat_reply(const message& in) {
