@@ -178,7 +178,9 @@ class site final : public life::site {
 
   /// Call it before a member comes up, or may end a repair.
   void note_outage() {
-    const auto runs_with_log = [this](node_id id) { return at(id).is_up() && at(id).status().refill == 0; };
+    const auto runs_with_log = [this](node_id id) {
+      return at(id).is_up() && at(id).status().refill == 0 && !replays(at(id));
+    };
     const auto up = std::count_if(voter_ids.begin(), voter_ids.end(), runs_with_log);
     if (2 * static_cast<std::size_t>(up) <= voter_ids.size()) check.excuse_pause();
   }
@@ -198,12 +200,20 @@ class site final : public life::site {
            (it.its_rule.quorum_acks ? "" : ", no quorum_acks");
   }
 
+  [[nodiscard]] bool replays(const machine& it) const {
+    return kind == engine::sequencer && it.view().not_ready.ends_with("replays its log");
+  }
+
   void observe_members() {
     observer_.opened = [this](machine& it) {
       note_outage();
+      just_opened_.insert(it.id);
       it.on_event();
     };
     observer_.applied = [this](machine& on, const entry& it, const raft::context& now) {
+      if (just_opened_.contains(on.id) && on.is_up()) {  // a replay may compute for seconds
+        replays(on) ? note_outage() : void(just_opened_.erase(on.id));
+      }
       try {
         made.applied(on, it, now);
       } catch (const sim::requirement_failed& error) {  // the member would take it for an error of its state
@@ -305,6 +315,7 @@ class site final : public life::site {
 
   machine::observer observer_;
   bool is_awaiting_health_ = false;
+  std::set<node_id> just_opened_;
   std::deque<machine> all_;
 };
 
