@@ -59,6 +59,10 @@ class store final : public shipping::state {
   awaitable<void> store_history(history_id as) {
     name_history(as);
     if (as == stored_history_) co_return;
+    if (as == 0) {  // a name that is given up is not lost
+      lockstep::detail::directory_parts<env> parts(env_, directory_);
+      co_await parts.forget("history");
+    }
     std::array<char, 18> line{};
     std::snprintf(line.data(), line.size(), "%016llx\n", static_cast<unsigned long long>(as));
     const error_code ec = co_await replace_file(env_, history_path_, as_bytes(std::string_view(line.data())));
