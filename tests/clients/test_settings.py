@@ -74,11 +74,10 @@ class Settings(GroupCase):
     def check_clients(self, count: int) -> None:
         """Member 1 answers each of them while all are connected, refuses one more, and still admits an operator."""
         self.leader()
-        deadline = time.monotonic() + 240
         with ExitStack() as kept:
 
             def connect() -> Connection:
-                made = Connection(self.addresses[0], b"sample", None, deadline)
+                made = Connection(self.addresses[0], b"sample", None, time.monotonic() + 60)
                 return kept.enter_context(closing(made))
 
             clients = [connect() for _ in range(count)]
@@ -86,6 +85,7 @@ class Settings(GroupCase):
             self.assertRaisesRegex(ConnectionError, f"has {count} clients and takes no more", connect)
             until(lambda: f"has {count} clients and takes no more" in self.events())
             self.assertRaises(ConnectionError, connect)
+            deadline = time.monotonic() + 240
             calls = [each.request(ANY_SHAPE, b"", deadline) for each in clients]
             for each, call in zip(clients, calls):
                 self.assertIn(b"apply 0 add", bytes(each.reply(call, deadline)))
