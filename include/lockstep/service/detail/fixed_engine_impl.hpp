@@ -234,11 +234,10 @@ awaitable<std::size_t> fixed_engine<Env>::propose_many(std::span<const bytes_vie
   const position last = log().last();
   intake_.on_appended(last.index);
   const bool is_confirmed = co_await ordering_->confirm(last, saturating_add(env_.now(), limit));
-  for (index_t index = last.index + 1 - taken; is_confirmed && index <= last.index; ++index) {
-    const group_answer each = parts_->results().take(claim, index);
-    if (!each.ok()) break;
-    field_writer(results).at(shifted(each.at)).text(as_text(each.result.view()));
-  }
+  const auto write = [&](const position& at, byte_buffer result) {
+    field_writer(results).at(shifted(at)).text(as_text(result.view()));
+  };
+  if (is_confirmed) parts_->results().take(claim, last.index + 1 - taken, last.index, write);
   co_return taken;
 }
 

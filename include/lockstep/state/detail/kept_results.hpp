@@ -26,20 +26,26 @@ class kept_results {
     if (needed_after < at.index) results_.emplace_back(at, std::exchange(result, {}));
     while (!results_.empty() && results_.front().first.index <= needed_after) results_.pop_front();
   }
-  /// The answer for the applied record `index`. It is lost if clear() was called since the claim was made.
+  /// Calls `use(position, byte_buffer)` for the applied records from `first` to `last`, and stops at one that is lost.
+  /// All are lost if clear() was called since the claim was made.
+  template <class Use>
+  void take(const claim& own, index_t first, index_t last, Use use) {
+    drop_expired();
+    if (std::none_of(claims_.begin(), claims_.end(), [&own](const auto& each) { return each.lock() == own; })) return;
+    const auto is_before = [](const auto& each, index_t than) { return each.first.index < than; };
+    auto next = std::lower_bound(results_.begin(), results_.end(), first, is_before);
+    for (index_t index = first; index <= last && next != results_.end() && next->first.index == index; ++index, ++next)
+      use(next->first, std::move(next->second));
+  }
+  /// The same for one record.
   [[nodiscard]] replicated::group_answer take(const claim& own, index_t index) {
     replicated::group_answer answer;
-    const auto is_before = [](const auto& each, index_t than) { return each.first.index < than; };
-    const auto found = std::lower_bound(results_.begin(), results_.end(), index, is_before);
-    drop_expired();
-    const auto is_it = [&own](const auto& each) { return each.lock() == own; };
-    if (found != results_.end() && found->first.index == index && std::any_of(claims_.begin(), claims_.end(), is_it)) {
-      answer.at = found->first;
-      answer.result = std::move(found->second);
-    } else {
-      answer.error = errc::answer_lost;
-      answer.outcome_unknown = true;
-    }
+    take(own, index, index, [&answer](const position& at, byte_buffer result) {
+      answer.at = at;
+      answer.result = std::move(result);
+    });
+    answer.outcome_unknown = answer.at.index != index;
+    if (answer.outcome_unknown) answer.error = errc::answer_lost;
     return answer;
   }
   /// A snapshot replaces the state.
