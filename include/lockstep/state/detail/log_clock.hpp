@@ -31,7 +31,9 @@ inline std::optional<std::uint64_t> timestamp_of(bytes_view payload) noexcept {
 template <environment Env>
 class log_clock {
  public:
-  log_clock(Env& env, bool follows_calendar) : env_(env), may_jump_to_calendar_(follows_calendar) {}
+  /// @param has_one_leader_per_epoch  as under Raft. The other engines let a new leader fetch the longest log instead.
+  log_clock(Env& env, bool follows_calendar, bool has_one_leader_per_epoch = false)
+      : env_(env), has_one_leader_per_epoch_(has_one_leader_per_epoch), may_jump_to_calendar_(follows_calendar) {}
 
   /// The time of the last command.
   [[nodiscard]] std::uint64_t last_ns() const noexcept { return last_ns_; }
@@ -81,6 +83,8 @@ class log_clock {
     for (auto each = offers_.begin(); each != offers_.end();) {
       const auto& [last, theirs] = each->second;
       if (last.index > end.index) {
+        // A longer log of the same leader contains this one, which may become the next leader's before it has grown.
+        if (has_one_leader_per_epoch_ && last.epoch == end.epoch) advance(end.index, theirs.at(env_.now()));
         ++each;
         continue;
       }
@@ -141,6 +145,7 @@ class log_clock {
   }
 
   Env& env_;
+  const bool has_one_leader_per_epoch_;
   bool may_jump_to_calendar_;  // until this process has written or received a command
   index_t last_command_ = 0;
   epoch_t covered_epoch_ = 0;

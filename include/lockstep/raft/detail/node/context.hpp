@@ -225,7 +225,7 @@ node_context<Env>::node_context(Env& on, node_options given, lockstep::detail::c
       driver_(on, host),
       storage_(on, options_),
       markers_(on, options_.directory),
-      clock_(on, options_.log_time_follows_calendar),
+      clock_(on, options_.log_time_follows_calendar, /*has_one_leader_per_epoch=*/true),
       health_(options_.core),
       callers_(on, [this] { wake_callers(); }),
       intake_(on) {
