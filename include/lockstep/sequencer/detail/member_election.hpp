@@ -149,12 +149,13 @@ bool basic_member<Env>::disk_holds_up_group() const {
   return ahead >= all_members().quorum() || waited >= 5 * lockstep::detail::disk_patience;
 }
 
-// Members that have lost their files may elect a leader for an epoch that was used before.
+// Members that have lost their files may elect a leader for an epoch that was used before, or for an earlier one.
 template <environment Env>
 bool basic_member<Env>::contradicts_election() const {
-  if (!guarantees_.needs_majority()) return false;
   if (elector_->leader() == 0 || !ordering_->settled()) return false;
   const auto& core = ordering_->core();
+  // The election itself then decides between two leaders of one epoch.
+  if (!guarantees_.needs_majority()) return core.epoch() > elector_->epoch();
   const node_id leader = core.role() == role::taking_over ? options_.id : core.leader();
   return core.epoch() >= elector_->epoch() && leader != elector_->leader();
 }
