@@ -352,6 +352,16 @@ TEST(rpc_server, survives_accepts_that_fail) {
   EXPECT_EQ(std::count(s.events.begin(), s.events.end(), accept_failed), 2);
 }
 
+TEST(rpc_server, reports_no_failure_for_an_accept_that_is_cancelled) {
+  scene s;
+  ASSERT_TRUE(test::run_until(s.io, [&] { return s.env.accepts == 1; }));
+  s.env.accept_errors = {asio::error::operation_aborted};
+  const auto first = s.client("echo");  // the accept that was waiting
+  ASSERT_TRUE(test::run_until(s.io, [&] { return s.env.accept_errors.empty(); }));
+  test::poll(s.io);
+  EXPECT_EQ(std::count(s.events.begin(), s.events.end(), accept_failed), 0);
+}
+
 TEST(rpc_server, stops_accepting_when_too_many_only_shake_hands) {
   server_options options;
   options.max_connections = 1;

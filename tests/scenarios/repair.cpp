@@ -335,6 +335,18 @@ awaitable<void> mend_from_followers(sim::env& on, copies& in) {
   in.repairs[0] = co_await open_or_mend(on, options, attempt);
 }
 
+awaitable<void> ask_for_status(sim::env& on, std::string& refusal) {
+  channel_options hello;
+  hello.purpose = "service";
+  for (const address source("n1", 7000);; co_await sleep_for(on, 50ms)) {
+    try {
+      (void)co_await dial_channel(on, source, hello, 1s);
+    } catch (const system_error& error) {
+      if (error.code() == errc::unknown_method) refusal = error.what();
+    }
+  }
+}
+
 void the_source_is_damaged_while_it_is_stopped(copies& in) {
   add(in, 0);
   add(in, 1);
@@ -346,7 +358,15 @@ void the_source_is_damaged_while_it_is_stopped(copies& in) {
   }
   source.storage.flip_bit(newest, log_format::segment_header_bytes + in.run.random("byte").below(400));
   in.last[0] = position();
+  sim::node& follower = *in.run.in().nodes()[1];
+  follower.crash();
   source.start([&in](sim::env& on) { return mend_from_followers(on, in); });
+  std::string refusal;
+  in.run.add("operator", [&refusal](sim::env& on) { return ask_for_status(on, refusal); });
+  until(in.run, "the source says why it serves no client",
+        [&] { return refusal.find("damaged files") != refusal.npos; });
+  in.run.in().nodes()[2]->crash();
+  follower.start();
   until(in.run, "the source is repaired", [&] { return in.repairs[0] != 0 && in.last[0] == in.last[1]; });
 }
 

@@ -115,6 +115,7 @@ class log_mender {
     serving.channel = options_.hello;
     serving.channel.purpose.clear();
     server_.emplace(env_, std::move(acceptor), std::move(serving));
+    server_->explain_missing_purposes("it has damaged files, and asks for intact copies");
     server_->on(options_.hello.purpose, [this](basic_channel<Env>& from) {
       return options_.asks_followers ? take_copies(from) : supply(from);
     });

@@ -136,6 +136,11 @@ class basic_server {
   /// Returns the number of running sessions.
   [[nodiscard]] std::size_t connections() const noexcept { return sessions_; }
 
+  /// @cond
+  // Not part of the interface: a node that cannot open its files yet tells the reason to each peer that it refuses.
+  void explain_missing_purposes(const std::string& why) { why_so_few_ = ": " + why; }
+  /// @endcond
+
  private:
   using peer_type = basic_rpc_peer<Env>;
 
@@ -207,6 +212,7 @@ class basic_server {
   std::list<channel_options> others_;  // the identities given to as()
   bool is_as_member_ = false;          // the last of them
   std::map<service_name, service_entry> services_;
+  std::string why_so_few_;
   std::list<connection*> open_;
   std::size_t sessions_ = 0;
   std::size_t clients_ = 0;    // admitted connections that count towards max_clients
@@ -347,7 +353,8 @@ awaitable<void> basic_server<Env>::accept_all() {
     if (accepted) {
       tasks_.spawn(serve(std::move(*accepted)));
     } else {
-      notify(server_event_kind::accept_failed, peer_info(), failed, "cannot accept: " + failed.message());
+      if (failed != asio::error::operation_aborted)  // as when run() is cancelled
+        notify(server_event_kind::accept_failed, peer_info(), failed, "cannot accept: " + failed.message());
       // A peer that disconnected before the accept is no reason to pause.
       if (failed == asio::error::connection_aborted) continue;
       pause_.expires_after(options_.accept_pause);
@@ -462,7 +469,7 @@ std::optional<refusal> basic_server<Env>::admit(const peer_info& peer, service_e
     for (const auto& [name, entry] : services_) {
       if (entry.is_served() && name.first == peer.cluster) known += (known.empty() ? "'" : ", '") + name.second + "'";
     }
-    return refusal(errc::unknown_method, "this node serves " + known + ", not '" + peer.purpose + "'");
+    return refusal(errc::unknown_method, "this node serves " + known + ", not '" + peer.purpose + "'" + why_so_few_);
   }
   const bool is_operator = peer.settings == operator_settings;
   if (!is_operator || operators_ >= operator_connections) {
