@@ -159,7 +159,9 @@ inline void measure_burst(site& in) {
     // A write crosses the client's link and then the members'. A new segment or a snapshot takes several syncs.
     const int syncs = drawn.bytes == 0 && in.kind == engine::raft ? 2 : 8;
     const duration each = time_on_link(in, drawn.bytes + 200) + drawn.cost + syncs * (sync + 1ms);
-    const duration allowed = 2 * (drawn.count + 1) * each + 10 * (4 * links.latency + 4 * sync) + 1s;
+    // docs/load.md: the leader's window takes a while to tell a longer round trip from a queue.
+    const duration learning = 2 * (links.latency - before.latency) + syncs * sync > 200ms ? 7s : 0s;
+    const duration allowed = 2 * (drawn.count + 1) * each + 10 * (4 * links.latency + 4 * sync) + 1s + learning;
     const burst_outcome& got = in.users.last_burst;
     if (highest_term(in) != term) fail("a burst has caused an election");
     if (in.users.lost_sessions != lost_sessions) fail("a burst has cost another client its session");
