@@ -214,10 +214,15 @@ inline void announce_loss(site& in, const applied_write* promised) {
   admit_clients(in, promised);
 }
 
+/// Reads the group's last write, and so judges what earlier steps have lost.
+inline const applied_write* read_last_write(site& in) {
+  const page now = in.audit();
+  return now.newest.empty() ? nullptr : in.known.find(now.newest.back().chain);
+}
+
 inline void restore_all_copies(site& in) {
   in.calm();
-  const page before = in.audit();
-  const applied_write* const promised = before.newest.empty() ? nullptr : in.known.find(before.newest.back().chain);
+  const applied_write* const promised = read_last_write(in);
   site::machines all = in.members();
   std::swap(*std::find(all.begin(), all.end(), in.leader()), all.back());
   std::vector<image> copies;
@@ -252,7 +257,15 @@ inline void lose_majority(site& in) {
   const applied_write* promised = in.check.now().newest;
   while (promised && (promised->is_orphan || promised->is_exposed)) promised = promised->parent;
   if (is_announced) close_site(in);
-  for (machine* each : in.members()) in.start(*each);
+  // docs/sequencer.md: empty members wait only 5 s for an intact one, and a replay may take longer.
+  const site::machines intact = in.those([&](const machine& it) {
+    return in.member_ids.contains(it.id) && std::find(lost.begin(), lost.end(), &it) == lost.end();
+  });
+  for (machine* each : intact) in.start(*each);
+  in.pass(100ms);
+  const auto replays = [&in](const machine* it) { return it->is_up() && in.replays(*it); };
+  (void)in.run.in().run_until([&] { return std::none_of(intact.begin(), intact.end(), replays); }, 60s);
+  for (machine* each : lost) in.start(*each);
   is_announced ? announce_loss(in, promised) : in.await_health();
 }
 
@@ -260,10 +273,8 @@ inline void lose_majority(site& in) {
 /// delivered, also after a restart.
 inline void roll_back_majority(site& in) {
   in.calm();
-  const applied_write* promised = in.check.now().newest;
+  const applied_write* const promised = read_last_write(in);
   in.await_health();
-  // The step before may have lost it, and no client has seen that yet.
-  while (promised && (promised->is_excused || in.known.may_be_lost(*promised))) promised = promised->parent;
   site::machines others = in.members();
   machine& keeper = *others.back();
   others.pop_back();

@@ -52,11 +52,14 @@ inline void add_with_wrong_build(site& in, machine& it) {
 }
 
 /// Whether a removed node may be added again as it is. A build that declares its oldest version may refuse its data,
-/// and one that does not cannot tell that it lacks the code for it.
+/// and one that does not applies old records with its new code (docs/changing.md).
 inline bool can_rejoin(site& in, const machine& it) {
   const machine& voter = in.at(*in.voter_ids.begin());
   if (!it.is_up() || !voter.is_up() || it.status().group != voter.status().group) return false;
-  return in.current.oldest == 0 || (!in.current.is_guarded && it.state().read(look()).version >= in.current.oldest);
+  if (in.current.oldest == 0) return true;
+  const page has = it.state().read(look());
+  const bool replays_writes = !has.newest.empty() && has.newest.back().index > it.status().snapshot;
+  return !in.current.is_guarded && (has.version >= in.current.oldest || !replays_writes);
 }
 
 /// @return false if the operator has stopped halfway.

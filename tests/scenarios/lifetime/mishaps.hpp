@@ -282,7 +282,10 @@ inline void diverge(site& in) {
   it.state().drift();
   it.past.may_refuse = true;
   in.users.may_write = true;
-  in.insist("a divergence is not found", [&it] { return it.past.has_refused ? "" : "the member still runs"; });
+  in.insist("a divergence is not found", [&it] {
+    if (it.is_up()) it.state().drift();  // a rollback of records that have left the order restores the state
+    return it.past.has_refused ? "" : "the member still runs";
+  });
   if (in.run.in().run_until([&it] { return it.is_up(); }, 1s))
     fail(it.host.name + " starts again after its divergence");
   in.await_health();

@@ -185,6 +185,10 @@ class site final : public life::site {
     if (2 * static_cast<std::size_t>(up) <= voter_ids.size()) check.excuse_pause();
   }
 
+  [[nodiscard]] bool replays(const machine& it) const {
+    return kind == engine::sequencer && it.view().not_ready.ends_with("replays its log");
+  }
+
  private:
   machines own(const life::site::machines& some) {
     machines found;
@@ -198,10 +202,6 @@ class site final : public life::site {
     if (kind == engine::shipping) return size + ", min_followers " + std::to_string(it.its_rule.min_followers);
     return size + (it.its_rule.majority_gate ? "" : ", no majority_gate") +
            (it.its_rule.quorum_acks ? "" : ", no quorum_acks");
-  }
-
-  [[nodiscard]] bool replays(const machine& it) const {
-    return kind == engine::sequencer && it.view().not_ready.ends_with("replays its log");
   }
 
   void observe_members() {
