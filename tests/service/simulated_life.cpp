@@ -26,7 +26,12 @@ enum class bug : std::uint8_t {
   long_answer,
   mutating_read,
   own_answer,
-  unrestorable
+  own_long_text,
+  unrestorable,
+  changed_by_restore,
+  undecodable_request,
+  undecodable_read,
+  undecodable_answer
 };
 
 struct fee {
@@ -40,7 +45,7 @@ struct lockstep::value_as<lockstep::simulated_life_test::fee> {
   static int to(const simulated_life_test::fee& it) { return it.cents; }
   static simulated_life_test::fee from(int cents) {
     if (cents < 0) throw std::invalid_argument("a fee is below 0");
-    return {cents};
+    return {cents == 99 ? 100 : cents};
   }
 };
 
@@ -49,9 +54,15 @@ namespace lockstep::simulated_life_test {
 struct book {
   bug with = bug::none;
   std::string guest;
+  fee tip;
 };
 struct find {
   bug with = bug::none;
+  fee tip;
+};
+struct found_guest {
+  std::string name;
+  fee owed;
 };
 
 inline thread_local int calls_of_all_members = 0;
@@ -66,14 +77,16 @@ struct desk {
 
   std::string apply(const book& it, const replicated::context&) {
     rooms[7].guest = it.guest;
-    last.cents = it.with == bug::unrestorable ? -1 : 1;
+    last.cents = it.with == bug::unrestorable ? -1 : it.with == bug::changed_by_restore ? 99 : 1;
+    if (it.with == bug::own_long_text) rooms[7].guest = std::string(300, 'x') + std::to_string(++calls_of_all_members);
     if (it.with == bug::own_answer) return std::to_string(++calls_of_all_members);
     return std::string(it.with == bug::long_answer ? 5000 : 1, 'x');
   }
-  [[nodiscard]] std::string read(const find& it) const {
+  [[nodiscard]] found_guest read(const find& it) const {
     if (it.with == bug::read_throws_number) throw 7;
     if (it.with == bug::mutating_read) ++rooms.at(7).looks;
-    return it.with == bug::huge_read ? std::string(17 << 20, 'x') : rooms.at(it.with == bug::read_throws ? 0 : 7).guest;
+    if (it.with == bug::huge_read) return {std::string(17 << 20, 'x'), {}};
+    return {rooms.at(it.with == bug::read_throws ? 0 : 7).guest, {it.with == bug::undecodable_answer ? -1 : 0}};
   }
 };
 
@@ -83,10 +96,10 @@ class simulated_life : public testing::Test {
   using client = typename Service::template client<sim::env>;
 
   static awaitable<void> visit(sim::env& env, client& by, bug with) {
-    book room{with, std::to_string(env.random())};
+    book room{with, std::to_string(env.random()), {with == bug::undecodable_request ? -1 : 0}};
     if (with == bug::long_request || with == bug::huge_request)
       room.guest.resize(with == bug::long_request ? 9 << 20 : 17 << 20);
-    const find guest{with};
+    const find guest{with, {with == bug::undecodable_read ? -1 : 0}};
     (void)co_await by.apply(room);
     (void)co_await by.read(guest);
   }
@@ -127,17 +140,25 @@ TYPED_TEST(simulated_life, a_request_above_a_record_or_a_frame_fails_the_run) {
   EXPECT_THAT(this->report_of(bug::huge_request), HasSubstr("the service itself has failed a call: frame exceeds"));
 }
 
+TYPED_TEST(simulated_life, a_value_that_its_conversion_refuses_fails_the_run_with_the_reason) {
+  EXPECT_THAT(this->report_of(bug::undecodable_request), HasSubstr("cannot decode request 0 (book): a fee is below 0"));
+  EXPECT_THAT(this->report_of(bug::undecodable_read), HasSubstr("cannot decode request 1 (find): a fee is below 0"));
+  EXPECT_THAT(this->report_of(bug::undecodable_answer), HasSubstr("cannot decode the answer: a fee is below 0"));
+}
+
 TYPED_TEST(simulated_life, a_system_error_of_the_leaders_work_fails_the_run) {
-  const auto on_open = [](sim::env&, replicated::service_member<sim::env, TypeParam>& member) {
-    member.while_leading([]() -> awaitable<void> {
-      throw system_error(generic_error(std::errc::connection_refused), "smtp");
-      co_return;
-    });
-  };
-  const auto scenario = [&](sim::simulation& run) {
-    sim::lifetime<TypeParam>(run, this->visit_with(bug::none), {}, on_open);
-  };
-  EXPECT_THAT(this->report_of(scenario, 1), HasSubstr("while_leading(): smtp"));
+  for (const std::errc code : {std::errc::connection_refused, std::errc::io_error}) {
+    const auto on_open = [code](sim::env&, replicated::service_member<sim::env, TypeParam>& member) {
+      member.while_leading([code]() -> awaitable<void> {
+        throw system_error(generic_error(code), "smtp");
+        co_return;
+      });
+    };
+    const auto scenario = [&](sim::simulation& run) {
+      sim::lifetime<TypeParam>(run, this->visit_with(bug::none), {}, on_open);
+    };
+    EXPECT_THAT(this->report_of(scenario, 1), HasSubstr("while_leading(): smtp"));
+  }
 }
 
 TYPED_TEST(simulated_life, an_answer_above_a_frame_fails_the_run) {
@@ -152,6 +173,44 @@ TYPED_TEST(simulated_life, a_divergent_state_names_its_field_and_both_values) {
   const std::string report = this->report_of(bug::mutating_read);
   EXPECT_THAT(report, ContainsRegex(R"(state\.rooms\[7\]\.looks is [0-9]+ on member., but [0-9]+ on member.)"));
   EXPECT_THAT(report, Not(HasSubstr("operator  crashes")));
+}
+
+TYPED_TEST(simulated_life, two_long_texts_are_shown_where_they_differ) {
+  EXPECT_THAT(this->report_of(bug::own_long_text),
+              ContainsRegex(R"(is \.\.\.x+[0-9]+" on member., but \.\.\.x+[0-9]+")"));
+}
+
+TYPED_TEST(simulated_life, a_state_that_a_restore_changes_names_its_field_and_both_values) {
+  // No request follows the last restart, which loads a snapshot.
+  const auto scenario = [](sim::simulation& run) {
+    const sim::service_group group = sim::add_service<TypeParam>(run);
+    const auto use = [](sim::env& env, replicated::cluster of) -> awaitable<void> {
+      typename TypeParam::template client<sim::env> client(env, of);
+      co_await TestFixture::visit(env, client, bug::changed_by_restore);
+      co_await sleep_for(env, 1000h);
+    };
+    run.add("user", [=](sim::env& env) { return use(env, group.cluster()); });
+    run.in().run_for(5s);
+    group.require_equal_states();
+  };
+  EXPECT_THAT(this->report_of(scenario, 1), ContainsRegex(R"(state\.last is (99|100) on member., but (99|100) on)"));
+}
+
+TYPED_TEST(simulated_life, the_restore_goes_to_empty_disks_on_all_members) {
+  const auto scenario = [&](sim::simulation& run) {
+    sim::lifetime<TypeParam>(run, this->visit_with(bug::none));
+    throw sim::requirement_failed("the end");
+  };
+  sim::explore_options options;
+  options.seeds = 1;
+  options.shrink = false;
+  sim::text_trace_options shown;
+  shown.messages = false;
+  shown.most_lines = 100'000;
+  const std::string report = sim::explain(sim::explore({"desk", "", scenario}, options).failure.value(), shown);
+  EXPECT_THAT(report, HasSubstr("FAILED: the end"));
+  for (const char* name : {"member1", "member2", "member3"})
+    EXPECT_THAT(report, HasSubstr(name + std::string(" gets an empty disk")));
 }
 
 TYPED_TEST(simulated_life, a_divergent_answer_names_its_request_and_both_values) {

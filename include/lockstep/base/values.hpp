@@ -455,8 +455,8 @@ class value_reader {
 };
 
 template <class T>
-std::optional<T> read_within(bytes_view input, std::size_t levels) {
-  value_reader reader(input, nullptr, levels);
+std::optional<T> read_within(bytes_view input, std::size_t levels, std::string* refusal = nullptr) {
+  value_reader reader(input, refusal, levels);
   std::optional<T> value;
   if constexpr (value_converted<T> || !has_default_value<T>) {
     reader.read_new<T, value_depth::outermost>([&](T&& made) { value.emplace(std::move(made)); });

@@ -54,7 +54,7 @@ struct typed_calls {
     if constexpr (!std::is_void_v<Answer>) {
       const part_shape& own = *by->own().find(request.is, static_cast<std::uint8_t>(request.bytes.view().front()));
       std::optional<Answer> answer = read_known_fields<Answer>(done.result.view().subspan(1), own.answer);
-      if (!answer) throw undecodable_answer(request.is);
+      if (!answer) throw undecodable_answer(request.is, refusal_of<Answer>(done.result.view().subspan(1)));
       if constexpr (std::is_same_v<Result, Answer>) {
         co_return std::move(*answer);
       } else {

@@ -62,7 +62,7 @@ class service_life {
 /// Runs three members through faults, ended sessions, a skipped day, a failover, a new member, a restore and restarts.
 /// Two clients call `each_visit` again and again. It checks its answers with simulation::require(), and returns within
 /// a minute. A crash or a system_error may end it anywhere, but an error of the service's own fails the run: a read()
-/// that throws, or a request or an answer that is too long.
+/// that throws, or a request or an answer that is too long or cannot be decoded.
 ///
 /// No step loses an acknowledged request, as long as the sequencer has quorum_acks. For that, the clients stop before a
 /// restore, and before a change of a leader that acknowledges alone.

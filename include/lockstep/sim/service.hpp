@@ -176,6 +176,7 @@ class service_group {
   struct program_of {
     static awaitable<void> live(env& on, shared& all, machine& at) {
       const auto state = std::make_unique<typename Service::state_type>();
+      const std::uint64_t earlier_faults = at.host.storage.faults_hit();
       const auto& options = options_in<Service>(all);
       const replicated::member_options with = at.reporting(on, all.with);
       raft::cluster group(all.of.name, at.listed);
@@ -201,7 +202,7 @@ class service_group {
         if (where.empty()) throw;
         throw replicated::state_diverged(std::string(error.what()) + ". The first difference: " + where);
       } catch (const system_error& error) {
-        if (!has_work || all.findings.is_fault_of_world(error)) throw;
+        if (!has_work || all.findings.is_fault_of_world(error, at.host.storage.faults_hit() != earlier_faults)) throw;
         throw requirement_failed(at.host.name +
                                  " has stopped, perhaps by its work under while_leading(): " + error.what());
       }

@@ -86,10 +86,6 @@ class machine final : public life::machine, clerk {
     past = {};
     if (settings_.kind == engine::raft) listed.clear();
   }
-  /// @param then  is called if the member takes it.
-  void request_snapshot(const std::function<void()>& then = {}) {
-    in_process([then](life::running_member& it) { it.tasks.spawn(take_snapshot(it, then)); });
-  }
 
  private:
   // lifetime_programs.cpp
@@ -98,11 +94,6 @@ class machine final : public life::machine, clerk {
   awaitable<void> run_under(sim::env& on);
   template <class Service>
   awaitable<void> run_member(sim::env& on);
-
-  static awaitable<void> take_snapshot(life::running_member& of, std::function<void()> then) {
-    const error_code failed = co_await of.snapshot(5s);
-    if (!failed && then) then();
-  }
 
   // The cancellation may come in the same moment as the timer. Outside Raft a member looks at its role by the clock.
   awaitable<void> lead(sim::env& on) const {

@@ -83,7 +83,8 @@ inline void take_snapshots(site& in) {
       if (*is_taken) return {};
       if (!each->is_up()) return each->last_trouble + " (it is down)";
       const replicated::member_view now = each->view();
-      if (now.not_ready.empty() && now.applied >= wanted) each->request_snapshot([is_taken] { *is_taken = true; });
+      if (now.not_ready.empty() && now.applied >= wanted)
+        each->request_snapshot([is_taken](error_code failed) { *is_taken = *is_taken || !failed; });
       return now.not_ready.empty() ? "it is ready" : now.not_ready;
     });
   }

@@ -82,8 +82,10 @@ inline call_error refused_call(const std::string& why) {
   return refused.as_exception();
 }
 
-inline call_error undecodable_answer(service_part is) {
-  return {errc::malformed, "cannot decode the answer: this program's types differ from the members'",
+/// @param refusal  of a value_as::from(), if that is the cause.
+inline call_error undecodable_answer(service_part is, const std::string& refusal = {}) {
+  return {errc::malformed,
+          "cannot decode the answer: " + (refusal.empty() ? "this program's types differ from the members'" : refusal),
           is == service_part::apply ? call_effect::applied : call_effect::not_applied};
 }
 
@@ -226,6 +228,14 @@ std::optional<T> read_known_fields(bytes_view bytes, const shape& own) {
   byte_buffer known;
   if (narrow(bytes, own, known) != narrowed::shortened) return std::nullopt;
   return read_value<T>(known.view());
+}
+
+/// Why a value_as::from() refuses a part of this value. Empty: none does.
+template <class T>
+std::string refusal_of(bytes_view bytes) {
+  std::string refusal;
+  (void)lockstep::detail::read_within<T>(bytes, lockstep::detail::any_levels, &refusal);
+  return refusal;
 }
 
 struct rejection_view {

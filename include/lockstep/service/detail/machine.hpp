@@ -22,6 +22,8 @@ class machine_observer {
  public:
   virtual void has_applied(const entry& command, bytes_view result) = 0;
   virtual void read_has_thrown(bytes_view query, const std::exception* error) = 0;  ///< null: it is of another type
+  /// A value_as::from() has refused or thrown. @param is  apply or read.
+  virtual void cannot_decode(service_part is, bytes_view request, const std::string& why) = 0;
 
  protected:
   ~machine_observer() = default;
@@ -368,9 +370,10 @@ class typed_machine : public service_rules {
 
   /// @return nothing unless `asked` is a request of this entry.
   template <class Entry>
-  static std::optional<typename listed<Entry>::type> decode(bytes_view asked, std::size_t levels) {
+  static std::optional<typename listed<Entry>::type> decode(bytes_view asked, std::size_t levels,
+                                                            std::string* refusal = nullptr) {
     if (asked.empty() || asked.front() != std::byte{list::template number_of_entry<Entry>}) return std::nullopt;
-    return lockstep::detail::read_within<typename listed<Entry>::type>(asked.subspan(1), levels);
+    return lockstep::detail::read_within<typename listed<Entry>::type>(asked.subspan(1), levels, refusal);
   }
   template <class Entry>
   static bool is_command(bytes_view asked, [[maybe_unused]] std::string* refusal) {
@@ -392,9 +395,15 @@ class typed_machine : public service_rules {
       return reader.complete();
     }
   }
-  [[nodiscard]] bool can_decode([[maybe_unused]] bytes_view command,
-                                [[maybe_unused]] std::string* refusal) const override {
-    return (is_command<Entries>(command, refusal) || ...);
+  [[nodiscard]] bool can_decode(bytes_view command, std::string* refusal) const override {
+    try {
+      if ((is_command<Entries>(command, refusal) || ...)) return true;
+    } catch (const std::exception& error) {
+      if (observer) observer->cannot_decode(service_part::apply, command, error.what());
+      throw;
+    }
+    if (observer && refusal && !refusal->empty()) observer->cannot_decode(service_part::apply, command, *refusal);
+    return false;
   }
 
   template <class Answer>
@@ -426,7 +435,9 @@ class typed_machine : public service_rules {
   bool try_read(bytes_view asked, byte_buffer& to) const {
     using request_type = typename listed<Entry>::type;
     if constexpr (reads<State, request_type> && !listed<Entry>::is_retired) {
-      const std::optional<request_type> request = decode<Entry>(asked, lockstep::detail::request_levels);
+      std::string refusal;
+      const std::optional<request_type> request = decode<Entry>(asked, lockstep::detail::request_levels, &refusal);
+      if (observer && !refusal.empty()) observer->cannot_decode(service_part::read, asked, refusal);
       if (!request) return false;
       write_value(to, service_verdict::answered);
       write_answer(to, service_part::read, list::template number_of_entry<Entry>, answer_to(*request));

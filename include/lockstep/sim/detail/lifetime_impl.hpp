@@ -165,28 +165,23 @@ void service_life<Service>::replace_member() {
   site_->wipe(old);
 }
 
-// Outside Raft a backup is a copy of a member's directory, which then catches up.
 template <class Service>
 void service_life<Service>::restore() {
   using namespace detail::life;
+  site_->warn_of_loss();
   if constexpr (kind == engine::raft) {
-    site_->warn_of_loss();
     const file_copies backup = take_backup(*site_);
     raft::recovery_options options;
     options.log = group_.options().log;
     for (auto* each : site_->members()) each->kill();
     for (auto* each : site_->members()) restore_backup(*site_, *each, backup, options);
-    for (auto* each : site_->members()) site_->start(*each);
   } else {
-    auto& restored = site_->at(site_->random.chance(0.5) ? leader_ : draw_follower());
-    const file_copies copy = copy_of(restored.host, restored.directory);
-    site_->pass(3s);
-    site_->warn_of_loss();
-    restored.kill();
-    restored.put(restored.directory, copy);
-    site_->tell(restored, "is set back to a copy of its directory");
-    site_->start(restored);
+    const file_copies backup = copy_leaders_snapshot(*site_);
+    const log_options& log = log_options_in(group_.template options<Service>());
+    for (auto* each : site_->members()) each->kill();
+    for (auto* each : site_->members()) restore_snapshot(*site_, *each, backup, log);
   }
+  for (auto* each : site_->members()) site_->start(*each);
 }
 
 }  // namespace lockstep::sim

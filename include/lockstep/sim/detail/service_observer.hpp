@@ -37,9 +37,9 @@ struct service_findings {
 
   std::map<std::pair<index_t, std::uint64_t>, sample> samples;  ///< of the newest records, by index and chain
   std::set<service_observer*> observers;
-  std::string difference;                          ///< the first one
-  std::map<std::string, std::string> read_errors;  ///< what read() has thrown, and for which request
-  bool has_odd_read_error = false;                 ///< read() has thrown something that is no std::exception
+  std::string difference;                     ///< the first one
+  std::map<std::string, std::string> causes;  ///< by a part of the text that the caller of a failed call gets
+  bool has_odd_read_error = false;            ///< read() has thrown something that is no std::exception
 
   /// Why a call has failed, if the service itself is the cause. Empty: it is not.
   [[nodiscard]] std::string own_fault_in(const system_error& error) const {
@@ -53,18 +53,19 @@ struct service_findings {
                              cause == refusal_cause::record_too_large || cause == refusal_cause::result_too_large;
     if (is_too_long || code == errc::record_too_large || code == errc::malformed) return text;
     if (code != errc::remote_failure) return {};
-    const auto thrown =
-        std::find_if(read_errors.begin(), read_errors.end(), [&](auto& it) { return mentions(it.first); });
-    if (thrown != read_errors.end()) return "read() of " + thrown->second + " threw: " + thrown->first;
+    const auto known = std::find_if(causes.begin(), causes.end(), [&](auto& it) { return mentions(it.first); });
+    if (known != causes.end()) return known->second;
     return has_odd_read_error ? "read() threw something that is no std::exception" : "";
   }
 
   /// Whether the simulated faults explain that a member has stopped with this error.
-  [[nodiscard]] bool is_fault_of_world(const system_error& error) const {
+  /// @param has_disk_failed  since the member has started.
+  [[nodiscard]] bool is_fault_of_world(const system_error& error, bool has_disk_failed) const {
     if (dynamic_cast<const replicated::call_error*>(&error)) return own_fault_in(error).empty();
     const error_code code = error.code();
-    return code == std::errc::io_error || code == std::errc::no_space_on_device || code == errc::log_failed ||
-           code == errc::corrupt || code == errc::directory_lost || is_cancelled(code);
+    if (code == std::errc::io_error) return has_disk_failed;
+    return code == std::errc::no_space_on_device || code == errc::log_failed || code == errc::corrupt ||
+           code == errc::directory_lost || is_cancelled(code);
   }
 };
 
@@ -91,16 +92,37 @@ class service_observer : public replicated::detail::machine_observer {
       if (is_comparable && own && each->encoded_state().value_or(*own) != *own) next = each;
     }
     if (next && found_.difference.empty()) note_states("now", *own, *next->encoded_state(), next->member_);
+    if (found_.difference.empty()) compare_with_restored();
     return found_.difference;
   }
 
  private:
   /// Nothing if the state has its own snapshot(), or an upgrade has yet to change its fields.
   [[nodiscard]] virtual std::optional<std::string> encoded_state() const = 0;
+  /// What a member encodes after it has restored `state`.
+  [[nodiscard]] virtual std::string restored(const std::string& state) const = 0;
+
+  // A member that has just loaded a snapshot has applied no request in common with the others.
+  void compare_with_restored() {
+    std::map<std::string, service_observer*> by_name;
+    for (service_observer* each : found_.observers) by_name[each->member_] = each;
+    for (const auto& [name, each] : by_name) {
+      const std::optional<std::string> state = each->encoded_state();
+      const std::string again = state ? each->restored(*state) : std::string();
+      if (state && again != *state) return each->note_states("now", *state, again, "a member that restores it");
+    }
+  }
 
   void read_has_thrown(bytes_view query, const std::exception* error) override {
     if (!error) found_.has_odd_read_error = true;
-    if (error) found_.read_errors.emplace(error->what(), rules_.own().title_of(part::read, query));
+    if (!error) return;
+    found_.causes.emplace(error->what(),
+                          "read() of " + rules_.own().title_of(part::read, query) + " threw: " + error->what());
+  }
+  // The caller of a read learns only which request it was.
+  void cannot_decode(part is, bytes_view request, const std::string& why) override {
+    const std::string title = rules_.own().title_of(is, request);
+    found_.causes.emplace(is == part::read ? title : why, "a member cannot decode " + title + ": " + why);
   }
 
   void has_applied(const replicated::entry& command, bytes_view result) override {
@@ -169,6 +191,19 @@ class observer_of final : public service_observer {
         return std::string(as_text(value_bytes(machine_.state()).view()));
     }
     return std::nullopt;
+  }
+
+  [[nodiscard]] std::string restored(const std::string& state) const override {
+    using type = typename Service::state_type;
+    if constexpr (!replicated::detail::has_snapshots<type> && std::move_constructible<type>) {
+      try {
+        if (const std::optional<type> again = read_value<type>(as_bytes(state)))
+          return std::string(as_text(value_bytes(*again).view()));
+      } catch (const std::exception&) {
+        // The member that meets this reports it.
+      }
+    }
+    return state;
   }
 
   typename Service::machine& machine_;

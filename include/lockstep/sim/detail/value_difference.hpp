@@ -121,6 +121,15 @@ struct value_difference {
   std::string other;
 };
 
+/// Leaves out most of a long beginning that both texts have.
+inline std::string shown_beside(const decoded_value& it, const decoded_value& other) {
+  constexpr std::size_t context = 40;
+  const auto differing = std::mismatch(it.text.begin(), it.text.end(), other.text.begin(), other.text.end()).first;
+  const auto common = static_cast<std::size_t>(differing - it.text.begin());
+  if (common <= 2 * context) return it.shown();
+  return decoded_value{{}, "..." + it.text.substr(common - context), {}}.shown();
+}
+
 /// The innermost part in which they first differ. @pre they differ.
 inline value_difference first_difference(const decoded_value& one, const decoded_value& other, std::string path = {}) {
   const auto is_equal = [](const auto& self, const decoded_value& a, const decoded_value& b) -> bool {
@@ -132,7 +141,7 @@ inline value_difference first_difference(const decoded_value& one, const decoded
       std::mismatch(one.parts.begin(), one.parts.end(), other.parts.begin(), other.parts.end(),
                     [&is_equal](const decoded_value& a, const decoded_value& b) { return is_equal(is_equal, a, b); });
   const bool has_mine = mine != one.parts.end(), has_theirs = theirs != other.parts.end();
-  if (!has_mine && !has_theirs) return {std::move(path), one.shown(), other.shown()};
+  if (!has_mine && !has_theirs) return {std::move(path), shown_beside(one, other), shown_beside(other, one)};
   if (has_mine && has_theirs && mine->label == theirs->label)
     return first_difference(*mine, *theirs, path + mine->label);
   const auto is_mine = [label = has_mine ? mine->label : ""](const decoded_value& it) { return it.label == label; };

@@ -171,6 +171,10 @@ class machine {
       if (is_up()) action(member());
     });
   }
+  /// @param then  gets the outcome, unless the member has ended by then.
+  void request_snapshot(const std::function<void(error_code)>& then = {}) {
+    in_process([then](running_member& it) { it.tasks.spawn(take_snapshot(it, then)); });
+  }
 
   /// Runs a tool instead of the member, and again after each crash. @return its error; empty: it has succeeded.
   /// @param crash_after  not 0: interrupts it once.
@@ -208,6 +212,11 @@ class machine {
 
  private:
   virtual void note_event(const member_event&) {}
+
+  static awaitable<void> take_snapshot(running_member& of, std::function<void(error_code)> then) {
+    const error_code failed = co_await of.snapshot(5s);
+    if (then) then(failed);
+  }
 
   void reboot() {
     host.resume();
