@@ -9,6 +9,7 @@
 #include "lifetime/mishaps.hpp"
 #include "lifetime/releases.hpp"
 #include "lifetime/rules.hpp"
+#include "lifetime/sequences.hpp"
 #include "lifetime/strain.hpp"
 #include "lifetime/turnover.hpp"
 
@@ -202,36 +203,6 @@ void disturb(site& in) {
   }
   if (in.random.chance(0.3)) targets.clear();  // only ambushes
   in.disturb(targets, faults);
-}
-
-// Single draws meet these sequences only once in thousands of seeds.
-void begin_with_rare_sequence(site& in) {
-  sim::random_stream random = in.run.random("sequence");
-  if (in.kind != engine::raft || !random.chance(is_small(in) ? 0.3 : 0.08)) return;
-  in.run.tell("a rare sequence");
-  if (is_small(in)) {
-    in.users.may_write = false;
-    grow(in);
-    lose_tails(in);
-  } else if (random.chance(0.5)) {
-    in.users.may_write = false;
-    in.pass(1s);
-    take_snapshots(in);
-    lose_tails(in);
-  } else {
-    take_snapshots(in);
-    machine& unaware = *in.members().front();
-    in.stop(unaware);
-    in.remove(unaware);
-    if (is_small(in)) (void)bring_in(in, in.at(machine_count), false);
-    in.secure();
-    remove_old_code(in);
-    in.secure();
-    machine& victim = draw_victim(in, in.members());
-    victim.kill();
-    lose_snapshots(in, victim);
-    start_alone(in, victim, nullptr);
-  }
 }
 
 /// A second failure, while a member is catching up or a new leader settles in.

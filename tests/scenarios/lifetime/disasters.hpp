@@ -87,13 +87,15 @@ inline void reopen(site& in, machine& heir, const applied_write* promised) {
     if (each != &heir) in.wipe(*each);
   }
   for (machine* each : in.members()) in.start(*each);
-  admit_clients(in, promised);
-  if (in.member_ids.size() > 1 || in.random.chance(0.3)) return;
   site::machines others;
-  for (node_id id = 1; others.size() < 2; ++id) {
+  const bool grows = in.member_ids.size() == 1 && in.random.chance(0.7);
+  for (node_id id = 1; grows && others.size() < 2; ++id) {
     if (id != heir.id) others.push_back(&in.at(id));
   }
-  start_empty(in, others);
+  const bool meet_clients = grows && in.random.chance(0.5);  // while they have no group yet
+  if (meet_clients) start_empty(in, others);
+  admit_clients(in, promised);
+  if (grows && !meet_clients) start_empty(in, others);
   for (const machine* each : others) {
     in.add(*each);
     in.promote(*each);

@@ -179,7 +179,8 @@ class site final : public life::site {
   /// Call it before a member comes up, or may end a repair.
   void note_outage() {
     const auto runs_with_log = [this](node_id id) {
-      return at(id).is_up() && at(id).status().refill == 0 && !replays(at(id));
+      const machine& it = at(id);
+      return it.is_up() && it.member().log().last().index != 0 && it.status().refill == 0 && !replays(it);
     };
     const auto up = std::count_if(voter_ids.begin(), voter_ids.end(), runs_with_log);
     if (2 * static_cast<std::size_t>(up) <= voter_ids.size()) check.excuse_pause();
