@@ -85,7 +85,7 @@ std::vector<procedure> procedures() {
       {"rack outages", life::lose_racks_in_turn, each_engine, at_any_time, has_two_members, 2},
       {"downtime", life::stop_everything, each_engine, at_any_time, always},
       {"ended sessions", life::cut_client_off, each_engine, at_any_time, always},
-      {"skipped time", life::skip_time, each_engine, at_any_time, always},
+      {"skipped time", skip_a_day, each_engine, at_any_time, always},
       {"idleness", idle, each_engine, at_any_time, always, 2},
 
       {"upgrade", upgrade, each_engine, when_healthy, can_upgrade, 2},

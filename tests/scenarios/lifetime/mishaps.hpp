@@ -298,4 +298,17 @@ inline void idle(site& in) {
     in.pass_long_time(up_to(in.random, 2h));
 }
 
+/// Log time may miss that day unless a member that serves, or has applied its log, has the newest record.
+inline void skip_a_day(site& in) {
+  const site::machines up = in.those([&in](const machine& it) { return it.is_up() && in.voter_ids.contains(it.id); });
+  index_t newest = 0, timed = 0;
+  for (const machine* each : up) {
+    const index_t last = each->member().log().last().index;
+    newest = std::max(newest, last);
+    if (each->view().not_ready.empty() || each->view().applied >= last) timed = std::max(timed, last);
+  }
+  life::skip_time(in);
+  if (timed < newest) in.check.excuse_pause();
+}
+
 }  // namespace lockstep::scenarios::lifetime_scenario
