@@ -1,6 +1,7 @@
 // The simulated network: data transfer under partitions, resets, crashes and limits.
 #include "lockstep/sim/network.hpp"
 
+#include "lockstep/sim/compute.hpp"
 #include "network_fixture.hpp"
 
 namespace lockstep::sim::network_tests {
@@ -392,6 +393,20 @@ TEST_F(network_test, a_narrow_path_carries_its_rate_and_more_when_it_widens) {
   in.net().limit_bandwidth(a, b, 0);
   in.run_for(1s);
   EXPECT_EQ(server.got.size(), 60'000u);
+}
+
+TEST_F(network_test, bytes_that_follow_a_computation_do_not_leave_with_earlier_ones) {
+  connect();
+  in.net().limit_bandwidth(a, b, 100'000);
+  asio::post(client.stream->get_executor(), [this] {
+    EXPECT_FALSE(client.write(std::string(10'000, 'x')));
+    compute(1s);
+    EXPECT_FALSE(client.write("late"));
+  });
+  in.run_for(990ms);
+  EXPECT_EQ(server.got.size(), 10'000u);
+  in.run_for(20ms);
+  EXPECT_EQ(server.got.size(), 10'004u);
 }
 
 }  // namespace

@@ -135,6 +135,9 @@ class connection : public std::enable_shared_from_this<connection> {
     bool no_retransmit = false;  // lost bytes are not retransmitted
     bool pacing = false;         // transmit() is scheduled for busy_until
     std::int64_t busy_until = 0;
+    std::uint64_t offered = 0;           // `written` at the last transmit()
+    std::uint64_t before_computing = 0;  // later bytes wait until computed_at; see sim/compute.hpp
+    std::int64_t computed_at = 0;
     std::int64_t last_arrival = 0;
     std::uint64_t attempt = 0;  // deliveries of earlier attempts are ignored
     std::uint64_t waits = 0;    // identifies the current timeout, see give_up_later()

@@ -190,30 +190,36 @@ LOCKSTEP_SIM_DECL bool connection::check(unsigned side, error_code& ec) {
 LOCKSTEP_SIM_DECL void connection::transmit(unsigned side) {
   direction& out = directions_[side];
   if (out.transmitted == out.written && out.ended == out.end_transmitted) return;
+  const std::int64_t now = net_.in().elapsed().count();
+  if (const process* const writer = ends_[side].owner; writer && writer == net_.in().current()) {
+    if (out.computed_at <= now) out.before_computing = out.offered;
+    out.computed_at = writer->computes_until;
+  }
+  out.offered = out.written;
   if (out.stuck || out.pacing) return;
   const machine& from = *ends_[side].at;
   const machine& to = *ends_[1 - side].at;
   if (from.stopped || net_.blocked(from, to)) return hold_up(side);
-  const std::int64_t now = net_.in().elapsed().count();
   const std::uint64_t rate = net_.rate(from, to);
-  if (const process* const writer = ends_[side].owner; writer && writer == net_.in().current()) {
-    out.busy_until = std::max(rate == 0 ? now : out.busy_until, writer->computes_until);
-    if (writer->computes_until > now) return transmit_later(side);
+  const bool computes = out.computed_at > now;
+  std::uint64_t up_to = computes ? std::min(out.before_computing, out.written) : out.written;
+  if (computes && up_to <= out.transmitted) {
+    out.busy_until = std::max(rate == 0 ? now : out.busy_until, out.computed_at);
+    return transmit_later(side);
   }
   if (rate != 0 && out.busy_until > now) return transmit_later(side);
   out.busy_until = now;
-  std::uint64_t up_to = out.written;
   if (rate != 0) {
     up_to = std::min(up_to, out.transmitted + std::max<std::uint64_t>(packet_bytes, rate / 50));
     out.busy_until += static_cast<std::int64_t>((up_to - out.transmitted) * 1'000'000'000u / rate);
   }
   net_.path(from, to).bytes_sent += up_to - out.transmitted;
   out.transmitted = up_to;
-  out.end_transmitted = out.ended && up_to == out.written;
+  out.end_transmitted = out.ended && up_to == out.written && !computes;
   const std::int64_t arrives = net_.arrival(from, to) + out.busy_until - now + resend_delay_.count();
   out.last_arrival = std::max(out.last_arrival + 1, arrives);
   schedule_arrival(side, ends_[1 - side].owner);
-  if (up_to != out.written) transmit_later(side);
+  if (up_to != out.written || out.ended != out.end_transmitted) transmit_later(side);
 }
 
 LOCKSTEP_SIM_DECL void connection::transmit_later(unsigned side) {
