@@ -176,7 +176,7 @@ class site final : public life::site {
     it.durable.forget();
   }
 
-  /// Call it before a member comes up, or may end a repair.
+  /// Call it before a member comes up or serves, or may end a repair.
   void note_outage() {
     const auto runs_with_log = [this](node_id id) {
       const machine& it = at(id);
@@ -235,6 +235,7 @@ class site final : public life::site {
   }
   void look_at(life::machine& it) override {
     check.excuse_delays(std::max(faults_end, it.troubled_until));
+    if (it.leads() && !it.view().not_ready.empty()) note_outage();  // it may be about to serve without a majority
     made.look_at(at(it.id));
     life::site::look_at(it);
   }
