@@ -274,6 +274,32 @@ TEST(sequencer_node, a_checkpoint_of_truncated_messages_is_ignored) {
   EXPECT_EQ(all[3].core().senders(), all[1].core().senders());
 }
 
+TEST(sequencer_node, a_checkpoint_of_truncated_messages_shows_no_loss_once_quorum_acks_is_on) {
+  node_options options;
+  options.core.quorum_acks = false;
+  std::string warnings;
+  options.on_damage = [&](const std::string& text) { warnings += text; };
+  group all(19, 3, options);
+  all.lead(3, 1);
+  ASSERT_EQ(all.say(3, 7, 1, "1"), 1u);
+  ASSERT_TRUE(all.all_have(1));
+  all.cut_off(3);
+  for (std::uint64_t n = 2; n <= 6; ++n) ASSERT_EQ(all.say(3, 7, n, "alone"), n);
+  all.run_on(3, [](node_type& node) { return node.close(); });  // the checkpoint is of message 6
+  ASSERT_TRUE(all.world.run_until([&] { return !all.members[3].node; }, 10s));
+  EXPECT_FALSE(all[1].lead(2));
+  ASSERT_TRUE(all.world.run_until([&] { return all[2].core().leader() == 1; }, 10s));
+  ASSERT_EQ(all.say(2, 8, 1, "together"), 2u);
+  all.join_again(3);
+  all.machine(3).start();
+  ASSERT_TRUE(all.world.run_until([&] { return all.all_up() && all.texts(3) == all.texts(1); }, 60s));
+  all.machine(3).lose_power(sim::power_cut::seeded(3));
+  all.like.core.quorum_acks = true;
+  all.machine(3).start();
+  ASSERT_TRUE(all.world.run_until([&] { return all.all_up(); }, 10s));
+  EXPECT_EQ(warnings, "");
+}
+
 awaitable<void> close_and_destroy(std::unique_ptr<node_type>& node) {
   co_await node->close();
   node.reset();

@@ -33,8 +33,10 @@ class checkpoint_file {
         path_(file_paths::join(options.directory, checkpoint_format::file_name)) {}
 
   [[nodiscard]] stored_state read();
-  /// The last message of the file that read() has found, even if the log lacks it.
+  /// The last message of the file, even if the log lacks it.
   [[nodiscard]] index_t named() const noexcept { return named_; }
+  /// Removes a file that is ahead of the log. A later start would take a truncation for a loss of records.
+  awaitable<void> remove_if_ahead();
   [[nodiscard]] bool is_due(index_t delivered) const {
     return delivered >= index_ + options_.checkpoint_after && env_.now() >= not_before_;
   }
@@ -70,7 +72,17 @@ awaitable<void> checkpoint_file<Env>::write(index_t delivered, const sender_tabl
   }
   if (ec) throw system_error(ec, "cannot write " + path_);
   trouble_.clear();
-  index_ = delivered;
+  named_ = index_ = delivered;
+  co_await remove_if_ahead();  // of a log that was truncated meanwhile
+}
+
+template <environment Env>
+awaitable<void> checkpoint_file<Env>::remove_if_ahead() {
+  if (named_ <= log_.last().index) co_return;
+  named_ = index_ = 0;
+  error_code ec = lockstep::detail::remove_if_present(env_, path_);
+  if (!ec) ec = co_await env_.sync_directory(options_.directory, sync_on::disk_thread);
+  if (ec && !is_disk_full(ec)) throw system_error(ec, "cannot remove " + path_);
 }
 
 template <environment Env>

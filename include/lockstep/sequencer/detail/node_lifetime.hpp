@@ -184,6 +184,7 @@ awaitable<void> basic_node<Env>::reload_state(stored_state& stored) {
 // Makes a new core, and replays the records after `stored.delivered` into it.
 template <environment Env>
 awaitable<void> basic_node<Env>::start_core(stored_state stored) {
+  co_await checkpoint_.remove_if_ahead();
   stored.hard = hard_->state();
   stored.certain = mark_.index();
   stored.was_acknowledged_alone = core_ ? !core_->keeps_delivered() : options_.ran_without_quorum_acks;
