@@ -96,6 +96,7 @@ class site final : public life::site {
   void start(life::machine& any) override {
     machine& it = at(any.id);
     if (kind != engine::raft) {
+      if (may_have_ordered_alone(it)) check.excuse_pause();  // no running member has its log
       it.its_rule = wanted;
       it.lowers_min_followers = has_lowered;
       it.listed = founders;
@@ -191,6 +192,13 @@ class site final : public life::site {
   }
 
  private:
+  /// The members of a sequencer refuse one with other guarantees. Without any, that one goes on by itself.
+  bool may_have_ordered_alone(const machine& it) {
+    if (kind != engine::sequencer || it.its_rule.majority_gate || it.its_rule.quorum_acks) return false;
+    const auto refuses = [&](node_id id) { return id == it.id || at(id).its_rule != it.its_rule; };
+    return std::all_of(member_ids.begin(), member_ids.end(), refuses);
+  }
+
   machines own(const life::site::machines& some) {
     machines found;
     for (const life::machine* each : some) found.push_back(&at(each->id));
