@@ -249,10 +249,7 @@ TEST(sequencer_node, a_checkpoint_that_finds_no_room_is_written_later_and_ends_n
   EXPECT_TRUE(disk.bytes("/data/checkpoint", sim::view::durable));
 }
 
-TEST(sequencer_node, a_checkpoint_of_truncated_messages_is_ignored) {
-  node_options options;
-  options.core.quorum_acks = false;
-  group all(19, 3, options);
+void replace_leader_that_ordered_alone(group& all) {
   all.lead(3, 1);
   ASSERT_EQ(all.say(3, 7, 1, "1"), 1u);
   ASSERT_TRUE(all.all_have(1));
@@ -262,6 +259,13 @@ TEST(sequencer_node, a_checkpoint_of_truncated_messages_is_ignored) {
   ASSERT_TRUE(all.world.run_until([&] { return !all.members[3].node; }, 10s));
   EXPECT_FALSE(all[1].lead(2));
   ASSERT_TRUE(all.world.run_until([&] { return all[2].core().leader() == 1; }, 10s));
+}
+
+TEST(sequencer_node, a_checkpoint_of_truncated_messages_is_ignored) {
+  node_options options;
+  options.core.quorum_acks = false;
+  group all(19, 3, options);
+  ASSERT_NO_FATAL_FAILURE(replace_leader_that_ordered_alone(all));
   for (std::uint64_t n = 1; n <= 10; ++n) ASSERT_EQ(all.say(2, 8, n, "together"), n + 1);
   all.join_again(3);
   const auto agree = [&] { return all.all_up() && all[3].settled() && all.texts(3) == all.texts(1); };
@@ -280,15 +284,7 @@ TEST(sequencer_node, a_checkpoint_of_truncated_messages_shows_no_loss_once_quoru
   std::string warnings;
   options.on_damage = [&](const std::string& text) { warnings += text; };
   group all(19, 3, options);
-  all.lead(3, 1);
-  ASSERT_EQ(all.say(3, 7, 1, "1"), 1u);
-  ASSERT_TRUE(all.all_have(1));
-  all.cut_off(3);
-  for (std::uint64_t n = 2; n <= 6; ++n) ASSERT_EQ(all.say(3, 7, n, "alone"), n);
-  all.run_on(3, [](node_type& node) { return node.close(); });  // the checkpoint is of message 6
-  ASSERT_TRUE(all.world.run_until([&] { return !all.members[3].node; }, 10s));
-  EXPECT_FALSE(all[1].lead(2));
-  ASSERT_TRUE(all.world.run_until([&] { return all[2].core().leader() == 1; }, 10s));
+  ASSERT_NO_FATAL_FAILURE(replace_leader_that_ordered_alone(all));
   ASSERT_EQ(all.say(2, 8, 1, "together"), 2u);
   all.join_again(3);
   all.machine(3).start();
