@@ -208,27 +208,48 @@ std::uint64_t end_of_records(bytes_view segment, index_t last) {
     const auto header = log_codec::decode_header(segment.data() + end);
     if (!header || header->index > last) break;
     end += header->total_bytes();
+    if (header->index == last) break;
   }
   return end;
 }
 
-// Cuts the power and flips a bit in the last segment, within the records that the newest snapshot covers. Returns false
-// if that segment has no such record.
+// Cuts the power and damages the last segment, within the records that the newest snapshot covers: it flips a bit, or
+// zeroes the segment from the last of them on, as a torn write might. Returns false if the segment has no such record.
 bool damage_below_snapshot(model& in, node_id id, sim::random_stream& random) {
   sim::node& target = *in.run.in().nodes()[id - 1];
   const member* const process = in.live[id - 1];
   std::vector<std::string> files = target.storage.files();
   std::erase_if(files, [](const std::string& path) { return !path.ends_with(".seg"); });
   if (!process || files.empty()) return false;
-  const std::uint64_t end = end_of_records(*target.storage.bytes(files.back()), process->node->snapshot_index());
-  if (end == log_format::segment_header_bytes) return false;
+  const index_t covered = process->node->snapshot_index();
+  const std::uint64_t end = end_of_records(*target.storage.bytes(files.back()), covered);
+  const bool is_in_file = files.back() <= file_paths::join("/data/log", log_files::segment_name(covered));
+  if (!is_in_file || process->node->log().acked().index < covered) return false;  // a recycled file has old records
+  const bool flips = random.chance(0.3);
   in.held_by_damaged = process->node->log().acked().index;
-  const std::uint64_t where = random.between(log_format::segment_header_bytes, end - 1);
+  in.provable_by_damaged = flips ? in.held_by_damaged : covered;
   target.lose_power(sim::power_cut::seeded(random()));
-  target.storage.flip_bit(files.back(), where);
+  if (flips) {
+    target.storage.flip_bit(files.back(), random.between(log_format::segment_header_bytes, end - 1));
+  } else {
+    std::vector<std::byte> bytes = *target.storage.bytes(files.back());
+    std::ranges::fill(mutable_bytes(bytes).subspan(end_of_records(bytes, covered - 1)), std::byte{0});
+    target.storage.replace(files.back(), bytes);
+  }
   in.damaged = id;
   target.start();
   return true;
+}
+
+// Waits for a snapshot after `old` and a record after that. A second later the log has synced its watermark by itself.
+void damage_after_snapshot(model& in, node_id id, index_t old, duration until, sim::random_stream random) {
+  const member* const process = in.live[id - 1];
+  const index_t covered = process ? process->node->snapshot_index() : 0;
+  const bool is_fresh = covered > old && process->node->log().acked().index > covered;
+  const duration next = in.run.in().elapsed() + 5ms;
+  if ((is_fresh || next >= until) && damage_below_snapshot(in, id, random)) return;
+  if (next >= until) return;
+  in.run.in().at(next, [&in, id, old, until, random] { damage_after_snapshot(in, id, old, until, random); });
 }
 
 // Crashes a node and damages one of its files. After a process crash the watermark covers all acknowledged records, so
@@ -240,7 +261,9 @@ void damage(model& in, node_id id, sim::random_stream random) {
     return target.storage.bytes(path)->empty() || !(path.ends_with(".seg") || path.ends_with(".snap"));
   });
   if (!target.running() || files.empty()) return;
-  if (random.chance(0.5) && damage_below_snapshot(in, id, random)) return;
+  if (const member* const process = in.live[id - 1];
+      process && process->node->snapshot_index() != 0 && random.chance(0.5))
+    return damage_after_snapshot(in, id, process->node->snapshot_index(), in.run.in().elapsed() + 5s, random);
   target.crash();
   in.damaged = id;
   const std::string path = files[random.below(files.size())];

@@ -60,6 +60,7 @@ struct model {
   std::size_t nodes = 3;               // those, and others that may become members
   node_id damaged = 0;                 // the node whose disk has lost data
   index_t held_by_damaged = 0;         // its acknowledged index before that, until it is checked
+  index_t provable_by_damaged = 0;     // how much of that its files still prove
   node_id witness = 0;                 // the only one that may become a witness
   node_id firewalled = 0;              // no member can connect to it; it connects to them
   bool changes = false;                // the operator changes members and transfers leadership
@@ -277,7 +278,7 @@ inline awaitable<void> live(sim::env& on, model& in, node_id id) {
   if (id == in.damaged) {
     const index_t held = std::exchange(in.held_by_damaged, 0);
     const node_status has = self.node->status();
-    sim::simulation::require(has.durable >= held || has.refill >= held,
+    sim::simulation::require(has.durable >= held || has.refill >= in.provable_by_damaged,
                              "a damaged node has forgotten what it has lost");
   }
   add_methods(self);
