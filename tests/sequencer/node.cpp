@@ -266,16 +266,46 @@ TEST(sequencer_node, a_checkpoint_of_truncated_messages_is_ignored) {
   options.core.quorum_acks = false;
   group all(19, 3, options);
   ASSERT_NO_FATAL_FAILURE(replace_leader_that_ordered_alone(all));
+  sim::disk& disk = all.machine(3).storage;
+  const std::vector<std::byte> stale = disk.bytes("/data/checkpoint").value();
   for (std::uint64_t n = 1; n <= 10; ++n) ASSERT_EQ(all.say(2, 8, n, "together"), n + 1);
   all.join_again(3);
   const auto agree = [&] { return all.all_up() && all[3].settled() && all.texts(3) == all.texts(1); };
   all.machine(3).start();
   ASSERT_TRUE(all.world.run_until(agree, 60s));
   EXPECT_TRUE(all.members[3].heard->saw("taken back to 1"));
-  all.machine(3).crash();
+  all.run_on(3, [](node_type& node) { return node.close(); });
+  ASSERT_TRUE(all.world.run_until([&] { return !all.members[3].node; }, 10s));
+  disk.replace("/data/checkpoint", stale);  // an earlier release has kept it, and the log has outgrown it
   all.machine(3).start();
   ASSERT_TRUE(all.world.run_until(agree, 60s));
   EXPECT_EQ(all[3].core().senders(), all[1].core().senders());
+}
+
+awaitable<void> truncate_during_checkpoint(sim::env& on) {
+  node_options options;
+  options.directory = "/data";
+  const auto opened = co_await basic_append_log<sim::env>::open(on, "/data/log", options.log);
+  for (int n = 0; n < 3; ++n) (void)opened.log->append(1, as_bytes("message"));
+  co_await opened.log->durable(3);
+  detail::checkpoint_file<sim::env> checkpoint(on, options, *opened.log);
+  const sender_table senders;
+  task_group both(on.get_executor());
+  both.spawn(checkpoint.write(3, senders));
+  co_await sleep_for(on, 1us);
+  EXPECT_EQ(checkpoint.named(), 0u) << "the write has ended already";
+  both.spawn(opened.log->truncate_suffix(1));
+  co_await both.join();
+  co_await opened.log->close();
+}
+
+TEST(sequencer_node, a_checkpoint_is_removed_if_its_messages_are_truncated_while_it_is_written) {
+  sim::world world(19);
+  sim::node& machine = world.add_node("n1");
+  machine.start(&truncate_during_checkpoint);
+  ASSERT_TRUE(world.run_until([&] { return !machine.running(); }, 10s));
+  EXPECT_EQ(machine.failure_text(), "");
+  EXPECT_FALSE(machine.storage.exists("/data/checkpoint"));
 }
 
 TEST(sequencer_node, a_checkpoint_of_truncated_messages_shows_no_loss_once_quorum_acks_is_on) {
