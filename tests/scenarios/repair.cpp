@@ -98,6 +98,7 @@ awaitable<void> take_part(sim::env& on, group& in, std::size_t i) {
   if (!here.loses.empty()) on.rename(std::exchange(here.loses, ""), "/gone", ec);
   sequencer::member_options options("repair", i + 1, {{1, {"n1", 7000}}, {2, {"n2", 7000}}, {3, {"n3", 7000}}});
   options.directory = "/data";
+  options.on_event = [&on](const member_event& it) { on.note(it.text); };
   options.ordering.log = small_and_cold();
   options.ordering.max_batch_bytes = 1000;
   options.ordering.checkpoint_after = std::uint64_t{1} << in.run.random("checkpoints").below(10);
@@ -161,6 +162,7 @@ void files_are_removed(group& in, const std::string& path) {
 // Only the leader knows of the loss, and it fails before the refill is complete.
 void a_disk_is_replaced(group& in) {
   leave_first_behind(in);
+  const epoch_t epoch = in.places[2].self->node().status().epoch;
   in.machine(1).crash();
   in.run.in().run_for(500ms);
   in.places[1].loses = "/data";
@@ -172,7 +174,9 @@ void a_disk_is_replaced(group& in) {
   in.run.in().net().delay(in.machine(1), in.machine(2), 150ms);  // so that a reminder comes before the last records
   until(in.run, "the member knows of its loss", refills);
   in.run.in().net().delay(in.machine(1), in.machine(2), 0ms);
-  until(in.run, "the refill has begun", [&] { return !refills() || in.places[1].texts.size() >= 5; });
+  // That delay may have cost the leader its lease. Its next takeover then needs the first member.
+  const auto takes_over = [&] { return in.places[2].self->node().status().epoch != epoch; };
+  until(in.run, "the refill has begun", [&] { return !refills() || in.places[1].texts.size() >= 5 || takes_over(); });
   sim::simulation::require(refills() || stored() >= last,
                            "a refill has ended without what the member had acknowledged");
   in.machine(2).crash();
