@@ -185,8 +185,10 @@ TEST_F(shipping_member, a_deposed_leader_saves_the_writes_that_only_it_has_and_r
   ASSERT_TRUE(comes_to_agree());
   world.net().isolate(machine(1));
   const position lost = write_at(1).at;
-  EXPECT_THAT(promote(2), HasSubstr("did not answer"));
+  const std::string answer = promote(2);
+  EXPECT_THAT(answer, HasSubstr("did not answer"));
   write_at(2, 2);
+  EXPECT_EQ(promote(2), answer);
   world.net().rejoin(machine(1));
   ASSERT_TRUE(comes_to_agree());
   EXPECT_EQ(at(1)->machine.all, (std::vector<std::uint64_t>{1, 2, 3, 5, 6}));

@@ -94,7 +94,8 @@ class basic_node : detail::source_checks {
 
   /// Makes this node the leader, with the best log of the members that it reaches.
   /// @param forces  goes on if too few answer, or if their writes cannot be fetched. A leader too begins a new epoch.
-  /// @return why writes may be missing; empty: none is. @throws error, which nests its cause. It may be repeated.
+  /// @return why writes may be missing; empty: none is. @throws error, which nests its cause. It may be repeated:
+  /// a leader gives the answer of its last promotion, if this process has made that.
   /// Cancellation: ends the wait only; a promotion that has begun goes on.
   awaitable<std::string> promote(bool forces) { return promote_until(time_point::max(), forces); }
   /// The same, but the wait ends at `deadline` with error: outcome_unknown.
@@ -295,6 +296,7 @@ class basic_node : detail::source_checks {
   bool is_writer_ = false;      // its followers' acknowledgements count
   std::uint64_t tenures_ = 0;   // how often that has become true
   epoch_t lossless_epoch_ = 0;  // the last that it has begun with all acknowledged writes
+  std::string loss_;            // the answer of its last promotion
   bool has_acknowledged_ = false;
   bool is_challenged_ = false;  // a member has accepted another node for this epoch or a later one
   index_t inherited_ = 0;       // the last record when it began to lead

@@ -65,7 +65,6 @@ class machine final : public life::machine, clerk {
   std::function<void(const sim::op&)> bad_sector;
   std::uint64_t newest_reign = 0;
   duration up_since{};
-  duration reported_loss_at{};  ///< by a promotion
 
   /// @pre is_up()
   [[nodiscard]] office& state() const { return *state_; }
@@ -104,9 +103,6 @@ class machine final : public life::machine, clerk {
     }
   }
 
-  void note_event(const member_event& it) override {
-    if (it.text.starts_with("promoted with a possible loss")) reported_loss_at = host.in().elapsed();
-  }
   void has_applied(const entry& made, const raft::context& now) override { observer_.applied(*this, made, now); }
   void has_restored(const entry* newest) override {
     past.restored_version = state_->read(look{0}).version;

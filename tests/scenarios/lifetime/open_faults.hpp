@@ -11,7 +11,7 @@ enum class open_fault : std::uint8_t {
   running_edit_of_rule,   ///< shipping's members restart with another min_followers while writes go on
   running_edit_of_list,   ///< shipping's members restart with other lists
   hasty_lost_disk,        ///< shipping: the operator does not wait before and after a start on an older or empty disk
-  repeated_promotion,     ///< the operator believes the answer of a repeated promotion
+  repeated_promotion,     ///< the operator believes the answer of a promotion that is repeated after a restart
   watch_from_stale_read,  ///< with min_followers above 0
 };
 

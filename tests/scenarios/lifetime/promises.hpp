@@ -87,12 +87,12 @@ class promises {
     its.promotion->is_forced = true;
     its.forced_until = in_.now() + limit;  // the client may repeat it
   }
-  /// @param believes_repeats  otherwise an answer counts only if it is that of the promotion itself.
+  /// @param believes_repeats  otherwise an empty answer does not count if the member has restarted since its promotion.
   void has_promoted(machine& it, const std::string& loss, bool believes_repeats) {
     look_at(it, /*is_promoted=*/true);
     if (it.newest_reign == 0) return;
     reign& its = known_.reigns.at(it.newest_reign - 1);
-    const bool is_repeat = loss.empty() && std::max(it.reported_loss_at, it.up_since) >= its.sought_at;
+    const bool is_repeat = loss.empty() && it.up_since >= its.sought_at;
     if (!its.answer && (believes_repeats || !is_repeat)) its.answer = loss;
   }
 

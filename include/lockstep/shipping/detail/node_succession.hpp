@@ -16,7 +16,7 @@ awaitable<std::string> basic_node<Env>::promote_until(time_point deadline, bool 
     return store_.wait_for_change(deadline);
   };
   while ((promotion_ || is(phase::comparing)) && !closing_.has_begun()) co_await next_change();
-  if (is(phase::leading) && !forces && !is_challenged_) co_return std::string();
+  if (is(phase::leading) && !forces && !is_challenged_) co_return loss_;
   const auto mine = promotion_ =
       std::make_shared<promotion>();  // it outlasts its caller: a fenced leader needs its successor
   mine->forces = forces;
@@ -25,7 +25,7 @@ awaitable<std::string> basic_node<Env>::promote_until(time_point deadline, bool 
   if (closing_.has_begun()) throw error(fault::outcome_unknown, options_.name + " is stopping; outcome unknown");
   if (mine->refusal) std::rethrow_exception(mine->refusal);
   if (!leads()) throw not_leader();
-  co_return mine->loss;
+  co_return loss_;
 }
 
 // The only task that leads this node into an epoch.
@@ -121,7 +121,8 @@ awaitable<void> basic_node<Env>::carry_out(promotion& order) {
     require(core_.surveyed(own, found.all, order.forces));
     take({});
     co_await succeed(found.all, order);
-    if (!order.loss.empty()) program_.report({about::leader, true, "promoted with a possible loss: " + order.loss});
+    loss_ = order.loss;
+    if (!loss_.empty()) program_.report({about::leader, true, "promoted with a possible loss: " + loss_});
   } catch (const std::runtime_error& why) {
     if (tasks_.cancelled() || store_.has_failed()) throw;
     core_.abandon();

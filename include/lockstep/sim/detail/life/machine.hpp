@@ -130,7 +130,6 @@ class machine {
       if (it.is != member_event::about::snapshot || it.is_trouble) on.note(it.text);
       if (it.is_trouble && it.is != member_event::about::leader && it.is != member_event::about::peer)
         last_trouble = it.text;
-      note_event(it);
       if (on_event) on_event();
       if (also) also(it);
     };
@@ -211,8 +210,6 @@ class machine {
   }
 
  private:
-  virtual void note_event(const member_event&) {}
-
   static awaitable<void> take_snapshot(running_member& of, std::function<void(error_code)> then) {
     const error_code failed = co_await of.snapshot(5s);
     if (then) then(failed);
