@@ -235,6 +235,7 @@ class basic_node : detail::source_checks {
   awaitable<void> carry_out(promotion& order);
   void overrule(promotion& order, const std::runtime_error& why);
   [[nodiscard]] duration time_for_announcements() const;
+  awaitable<void> require_silence(time_point asked_at);
   awaitable<detail::replies> prepare(promotion& order);
   awaitable<detail::replies> collect_promises(const std::vector<summary>& members);
   awaitable<void> succeed(const std::vector<summary>& members, promotion& order);

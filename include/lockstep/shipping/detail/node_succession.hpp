@@ -156,6 +156,17 @@ duration basic_node<Env>::time_for_announcements() const {
   return has_old_list ? patrol_interval * 5 : patrol_interval * 3 / 2;
 }
 
+// A leader that only refuses new connections still serves its clients. If it needs no follower, no promise stops it.
+template <environment Env>
+awaitable<void> basic_node<Env>::require_silence(time_point asked_at) {
+  for (const time_point end = saturating_add(asked_at, options_.request_timeout); following_->is_connected();) {
+    if (following_->has_heard_since(std::max(asked_at + last_words, env_.now() - options_.request_timeout)))
+      throw error(fault::unavailable, "the leader does not answer, but still sends to this node");
+    if (env_.now() >= end) break;
+    co_await sleep_for(env_, std::chrono::milliseconds(100));
+  }
+}
+
 template <environment Env>
 awaitable<detail::replies> basic_node<Env>::prepare(promotion& order) {
   const time_point began = env_.now();
@@ -184,6 +195,8 @@ awaitable<detail::replies> basic_node<Env>::prepare(promotion& order) {
     co_await sleep_for(env_, std::chrono::milliseconds(100));
     found = co_await survey(/*doubts_own_log=*/false);
   }
+  const bool has_met_leader = std::any_of(found.all.begin(), found.all.end(), std::mem_fn(&summary::leads));
+  if (!has_met_leader && !order.forces && own_summary().min_followers == 0) co_await require_silence(began);
   try {
     if (found.refusal) std::rethrow_exception(found.refusal);
     require(core_.prospects(own_summary(), found.all, false));
