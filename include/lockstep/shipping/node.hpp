@@ -259,7 +259,7 @@ class basic_node : detail::source_checks {
   void note_news_for_all_but(const std::string& newcomer);
   void ask_all_again();
   awaitable<void> introduce(std::string where) override;
-  awaitable<void> accept(const lineage& theirs) override;
+  awaitable<void> accept(const lineage& theirs, const address& where) override;
   void require_later(const claim& source, index_t shared) override;
   void on_received(std::size_t bytes) override { room_.on_received(bytes); }
   awaitable<position> tell_last();

@@ -11,7 +11,7 @@ namespace lockstep::shipping::detail {
 class source_checks {
  public:
   virtual awaitable<void> introduce(std::string where) = 0;
-  virtual awaitable<void> accept(const lineage& theirs) = 0;
+  virtual awaitable<void> accept(const lineage& theirs, const address& where) = 0;
   /// Before a rewind to `shared`.
   virtual void require_later(const claim& source, index_t shared) = 0;
   virtual void on_received(std::size_t bytes) = 0;
@@ -241,7 +241,7 @@ class following final : follower_events {
       co_await until_interrupted(dial(leader));
       if (is_interrupted_ || dialing_->cancelled()) break;
       theirs_ = co_await program_.greet(*channel_);
-      if (!is_interrupted_) co_await checks_.accept(theirs_);
+      if (!is_interrupted_) co_await checks_.accept(theirs_, leader);
       if (is_interrupted_) break;
       current_ = leader;
       shared_ = state_.leaders().last_shared(theirs_);

@@ -265,7 +265,7 @@ awaitable<void> basic_node<Env>::introduce(std::string where) {
 }
 
 template <environment Env>
-awaitable<void> basic_node<Env>::accept(const lineage& theirs) {
+awaitable<void> basic_node<Env>::accept(const lineage& theirs, const address& where) {
   const bool is_known = source_ && !source_->is_legacy(), is_fixed = options_.start == start_as::member;
   if (!is(phase::fetching)) {
     if ((is_fixed && !source_) || (is_known && !source_->leads())) throw error(fault::not_leader, "it does not lead");
@@ -279,6 +279,10 @@ awaitable<void> basic_node<Env>::accept(const lineage& theirs) {
     supplies_ = was_leader_ = false;
     followers_.dismiss_all();
     note_deposed();
+    if (std::find(options_.leaders.begin(), options_.leaders.end(), where) == options_.leaders.end()) {
+      role_->successor = theirs.latest;  // the next start tries it first
+      role_->successor.address = where.to_string();
+    }
     if (is_known) {
       tried_ = {source_->instance, theirs.latest.epoch};
       peers_.adopt(*source_);
