@@ -236,7 +236,7 @@ TEST_F(prkdb_following, a_follower_keeps_its_data_when_the_leader_comes_back_emp
   a.kept = in_memory();
   a.restart();
   world.run_for(10s);
-  EXPECT_THAT(b.status().health.error, Optional(HasSubstr("has another database")));
+  EXPECT_FALSE(a.leads() || b.is_healthy());
   EXPECT_EQ(b.all().size(), 5u);
 }
 

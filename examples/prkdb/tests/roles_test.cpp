@@ -19,6 +19,11 @@ struct prkdb_roles : simulated_test {
     a.put_orders(1, 1);
     ASSERT_TRUE(become_equal(a, b) && become_equal(a, c));
   }
+  static void start_empty(site& it) {
+    it.machine->crash();
+    it.machine->storage = sim::disk();
+    it.start();
+  }
 };
 
 TEST_F(prkdb_roles, after_a_promotion_each_node_restarts_with_its_old_configuration) {
@@ -67,9 +72,7 @@ TEST_F(prkdb_roles, a_former_leader_with_an_empty_disk_and_a_new_follower_both_f
   start_with_one_order();
   b.promote();
   for (site* const each : {&a, &c}) {
-    each->machine->crash();
-    each->machine->storage = sim::disk();
-    each->start();
+    start_empty(*each);
     EXPECT_TRUE(each->get(2, after(b.put_orders(2, 2), 20s)));
   }
 }
@@ -79,23 +82,130 @@ TEST_F(prkdb_roles, an_emptied_former_leader_learns_of_the_successor_from_a_dist
   start_with_one_order();
   b.promote();
   ASSERT_TRUE(c.get(2, after(b.put_orders(2, 2))));
-  a.machine->crash();
-  a.machine->storage = sim::disk();
   world.net().delay(*a.machine, *c.machine, 600ms);
-  a.start();
+  start_empty(a);
   EXPECT_FALSE(a.leads());
   EXPECT_TRUE(become_equal(a, b));
 }
 
-TEST_F(prkdb_roles, an_emptied_former_leader_that_knows_no_node_is_reported_on_both_sides) {
+TEST_F(prkdb_roles, an_emptied_leader_founds_nothing_beside_its_followers_and_follows_the_one_that_is_promoted) {
+  a.config.followers = {b.config.self_node};
+  start_with_one_order();
+  start_empty(a);
+  EXPECT_FAULT(a.put_orders(2, 2), not_leader, "");
+  EXPECT_FALSE(a.is_healthy());
+  b.machine->crash();
+  a.restart();
+  EXPECT_FALSE(a.leads());
+  b.start();
+  c.promote();
+  EXPECT_TRUE(a.get(1, after(c.put_orders(2, 2), 20s)));
+}
+
+TEST_F(prkdb_roles, an_emptied_former_leader_that_knows_no_node_stops_when_the_successor_calls) {
   start_with_one_order();
   b.promote();
-  a.machine->crash();
-  a.machine->storage = sim::disk();
-  a.start();
-  EXPECT_TRUE(comes_true([&] { return a.status().counted.split_brains == 1 && b.status().counted.split_brains == 1; }));
-  EXPECT_TRUE(c.get(1, after(b.put_orders(2, 2))));
+  ASSERT_TRUE(a.get(2, after(b.put_orders(2, 2))) && c.get(2, after(b.put_orders(2, 2))));
+  start_empty(a);
+  EXPECT_TRUE(comes_true([&] { return a.status().counted.split_brains == 1 && !a.leads(); }));
+  EXPECT_FAULT(a.put_orders(3, 3), not_leader, "n2:1");
+  EXPECT_TRUE(c.get(1, after(b.put_orders(3, 3))));
 }
+
+TEST_F(prkdb_roles, a_second_database_stops_when_a_follower_of_the_first_calls_and_goes_on_only_by_a_promotion) {
+  start_with_one_order();
+  isolate(a);
+  start_empty(a);
+  a.put_orders(7, 7);
+  rejoin(a);
+  ASSERT_TRUE(comes_true([&] { return !a.leads(); }));
+  a.restart();
+  EXPECT_FALSE(a.leads());
+  a.promote();
+  world.run_for(10s);
+  a.put_orders(8, 8);
+  EXPECT_EQ(a.all().size(), 2u);
+  EXPECT_TRUE(b.get(1));
+}
+
+TEST_F(prkdb_roles, a_forgotten_follower_does_not_stop_a_group_that_has_begun_anew) {
+  start_with_one_order();
+  b.machine->crash();
+  c.machine->crash();
+  start_empty(a);
+  start_empty(c);
+  ASSERT_TRUE(c.get(7, after(a.put_orders(7, 7), 20s)));
+  b.start();
+  world.run_for(10s);
+  EXPECT_THAT(b.status().health.error, Optional(HasSubstr("has another database")));
+  EXPECT_NO_THROW(a.put_orders(8, 8));
+}
+
+TEST_F(prkdb_roles, an_emptied_follower_that_is_started_to_lead_stops_and_its_former_leader_goes_on) {
+  start_with_one_order();
+  isolate(b);
+  b.config.leader_address.reset();
+  b.config.followers = {a.config.self_node};
+  start_empty(b);
+  ASSERT_TRUE(b.leads());
+  rejoin(b);
+  EXPECT_TRUE(comes_true([&] { return !b.leads(); }));
+  EXPECT_TRUE(c.get(2, after(a.put_orders(2, 2))));
+}
+
+TEST_F(prkdb_roles, a_follower_remembers_the_leader_to_which_it_was_sent_on) {
+  a.config.min_followers = 1;
+  a.start();
+  b.start();
+  ASSERT_TRUE(become_equal(a, b));
+  b.promote();
+  ASSERT_TRUE(become_equal(a, b));
+  c.start();
+  ASSERT_TRUE(become_equal(b, c));
+  world.run_for(3s);
+  a.machine->crash();
+  c.restart();
+  ASSERT_TRUE(become_equal(b, c));
+  EXPECT_NO_THROW(b.put_orders(1, 1));
+}
+
+awaitable<void> use_up_descriptors(env& in) {
+  std::vector<env::stream> held;
+  for (const address other("n3", 1); in.descriptors_left(1);) {
+    env::stream next = co_await in.connect(other, 1s);
+    held.push_back(std::move(next));
+  }
+  co_await sleep_for(in, 1h);
+}
+
+struct prkdb_deaf_leader : prkdb_roles, ::testing::WithParamInterface<delivery> {
+  void start_and_take_no_more_connections() {
+    b.config.mode = GetParam();
+    a.machine->descriptor_limit = 100;
+    start_with_one_order();
+    a.begin(use_up_descriptors(a.live().in));
+    world.run_for(1s);
+  }
+};
+
+TEST_P(prkdb_deaf_leader, is_replaced_only_by_force_while_it_sends) {
+  start_and_take_no_more_connections();
+  EXPECT_FAULT(b.promote(), unavailable, "still sends");
+  EXPECT_TRUE(b.get(2, after(a.put_orders(2, 2))));
+  b.finish(b.live().manager.force_promotion());
+  EXPECT_TRUE(b.leads());
+}
+
+TEST_P(prkdb_deaf_leader, is_replaced_if_its_writes_need_a_follower) {
+  a.config.min_followers = 1;
+  start_and_take_no_more_connections();
+  a.put_orders(2, 2);
+  b.promote();
+  EXPECT_TRUE(b.get(2));
+  EXPECT_THROW(a.put_orders(3, 3), error);
+}
+
+INSTANTIATE_TEST_SUITE_P(modes, prkdb_deaf_leader, ::testing::Values(delivery::pull, delivery::push));
 
 TEST_F(prkdb_roles, a_successor_learns_that_min_followers_has_risen_while_it_was_down) {
   start_with_one_order();

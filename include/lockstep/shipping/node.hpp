@@ -249,6 +249,7 @@ class basic_node : detail::source_checks {
   [[nodiscard]] bool has_forked_from(const summary& other);
   [[nodiscard]] std::string other_guarantee(const summary& other) const;
   awaitable<void> promise(claim wanted);
+  [[nodiscard]] bool has_founded_beside(const summary& stranger) const;
   void note_stranger(const summary& other);
   bool note_meeting(summary& other);
   void hear_of_leader(const summary& leader);

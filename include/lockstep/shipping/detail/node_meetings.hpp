@@ -112,14 +112,31 @@ awaitable<void> basic_node<Env>::promise(claim wanted) {
   if (is(phase::fencing)) co_await store_.settle();
 }
 
+// Whether this leader has founded its database in ignorance of that of `stranger`, which counts it as a member. A
+// promotion confirms a database. So does a follower, unless the stranger was promoted.
+template <environment Env>
+bool basic_node<Env>::has_founded_beside(const summary& stranger) const {
+  const auto was_promoted = [this](const claim& of) { return of.epoch > 1 && of.epoch >= options_.promotion_step; };
+  if (rules().has_fixed_members || was_promoted(latest()) || role_->others.contains(stranger.name)) return false;
+  if (!stranger.others.contains(options_.name) && stranger.latest().leader != options_.name) return false;
+  if (stranger.leads() && was_promoted(stranger.latest())) return true;
+  return options_.start == start_as::leader && role_->others.empty() && followers_.count() == 0;
+}
+
 template <environment Env>
 void basic_node<Env>::note_stranger(const summary& other) {
-  if (!leads() || !other.leads() || other.latest().database == latest().database) return;
+  if (!leads() || other.latest().database == 0 || other.latest().database == latest().database) return;
+  const bool stops = is(phase::leading) && !promotion_ && has_founded_beside(other);
   const bool is_member = other.others.contains(options_.name) || peers_.by_name().contains(other.name);
-  if (!is_member || !rivals_.emplace(other.latest().database, other.name).second) return;
-  program_.split_brain(
-      other.name +
-      " leads another database. If a former leader has lost its disk, empty it again, and start it as a follower");
+  if (stops || (other.leads() && is_member && rivals_.emplace(other.latest().database, other.name).second)) {
+    program_.split_brain(other.name + (other.leads() ? " leads" : " has") + " another database" +
+                         (stops ? ", so this node stops" : "") +
+                         ". If a former leader has lost its disk, empty it again, and start it as a follower");
+  }
+  if (!stops) return;
+  if (other.leads()) note_successor(detail::locate(other.latest(), other));
+  core_ = succession(rules(), core_.promised(), false);
+  take({});
 }
 
 // @return whether the role's file has changed.
@@ -160,7 +177,7 @@ void basic_node<Env>::hear_of_leader(const summary& leader) {
   if (!succession::may_follow(own_summary(), leader.latest()) || std::exchange(tried_, now) == now) return;
   const bool is_successor =
       leader.latest().leader != latest().leader || leader.latest().epoch > latest().epoch || was_leader_;
-  if (latest().database != 0 && is_successor) {
+  if ((latest().database != 0 || was_leader_) && is_successor) {
     claim by = leader.latest();
     by.address = leader.address;
     note_successor(by);

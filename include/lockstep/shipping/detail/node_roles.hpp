@@ -124,11 +124,15 @@ awaitable<void> basic_node<Env>::look_for_successor() {
   detail::replies found;
   co_await peers_.ask_all(known, asked, any, found);
   for (const summary& each : found.all) {
+    if (each.latest().database != 0 || shows_successor(each)) role_->is = last_role::deposed;
     if (!shows_successor(each)) continue;
-    role_->is = last_role::deposed;
     role_->successor = detail::locate(each.latest(), each);
     if (each.is_candidate()) role_->successor.address = each.address;
   }
+  if (role_->is != last_role::deposed || !successor().address.empty()) co_return;
+  program_.report({about::leader, true,
+                   "a follower has a database, so this empty node founds none. Promote a follower; "
+                   "to begin anew, empty the followers, and then this node"});
 }
 
 template <environment Env>
