@@ -105,7 +105,9 @@ class promises {
         able.insert(id);
     }
     const bool is_alone = in_.now() - asked_at < 10s && promotions_end_ < asked_at - 20s;
-    if (is_alone && able.contains(it.id) && able.size() >= in_.deciders() &&
+    // A sync that was doomed long ago may be the first after an idle time.
+    const bool has_failed_sync = why.find(std::make_error_code(std::errc::io_error).message()) != std::string::npos;
+    if (is_alone && !has_failed_sync && able.contains(it.id) && able.size() >= in_.deciders() &&
         why.find("two histories") == std::string::npos)
       fail("a promotion was refused although " + names(able) + " could take part: " + why);
     promotions_end_ = in_.now();
