@@ -257,6 +257,8 @@ class site final : public life::site {
   void has_transferred(life::machine& to, duration asked_at, const raft::group_answer& done) override {
     if (kind != engine::shipping) return;
     if (!done.ok()) return made.was_refused(at(to.id), asked_at, done.message());
+    if (open == open_fault::repeated_promotion && !done.result.empty())
+      return enemy.strike(to, blow::crash, 1ms);  // as if that had cost the operator the answer
     made.has_promoted(at(to.id), std::string(as_text(done.result.view())), open == open_fault::repeated_promotion);
   }
   void has_changed(raft::change_type type, const life::machine& it) override {
