@@ -282,30 +282,37 @@ TEST(sequencer_node, a_checkpoint_of_truncated_messages_is_ignored) {
   EXPECT_EQ(all[3].core().senders(), all[1].core().senders());
 }
 
-awaitable<void> truncate_during_checkpoint(sim::env& on) {
+awaitable<void> truncate_like_a_node(basic_append_log<sim::env>& log, detail::checkpoint_file<sim::env>& checkpoint) {
+  co_await log.truncate_suffix(1);
+  co_await checkpoint.remove_if_ahead();
+}
+
+awaitable<void> write_checkpoint_during_truncation(sim::env& on, duration delay) {
   node_options options;
   options.directory = "/data";
   const auto opened = co_await basic_append_log<sim::env>::open(on, "/data/log", options.log);
   for (int n = 0; n < 3; ++n) (void)opened.log->append(1, as_bytes("message"));
   co_await opened.log->durable(3);
   detail::checkpoint_file<sim::env> checkpoint(on, options, *opened.log);
+  task_group truncating(on.get_executor());
+  truncating.spawn(truncate_like_a_node(*opened.log, checkpoint));
+  co_await sleep_for(on, delay);
   const sender_table senders;
-  task_group both(on.get_executor());
-  both.spawn(checkpoint.write(3, senders));
-  co_await sleep_for(on, 1us);
-  EXPECT_EQ(checkpoint.named(), 0u) << "the write has ended already";
-  both.spawn(opened.log->truncate_suffix(1));
-  co_await both.join();
+  co_await checkpoint.write(3, senders);
+  co_await truncating.join();
   co_await opened.log->close();
 }
 
 TEST(sequencer_node, a_checkpoint_is_removed_if_its_messages_are_truncated_while_it_is_written) {
-  sim::world world(19);
-  sim::node& machine = world.add_node("n1");
-  machine.start(&truncate_during_checkpoint);
-  ASSERT_TRUE(world.run_until([&] { return !machine.running(); }, 10s));
-  EXPECT_EQ(machine.failure_text(), "");
-  EXPECT_FALSE(machine.storage.exists("/data/checkpoint"));
+  for (duration delay = 0us; delay < 10ms; delay += 100us) {
+    sim::world world(19);
+    sim::node& machine = world.add_node("n1");
+    machine.storage.make_directory("/data");
+    machine.start([delay](sim::env& on) { return write_checkpoint_during_truncation(on, delay); });
+    ASSERT_TRUE(world.run_until([&] { return !machine.running(); }, 10s));
+    ASSERT_EQ(machine.failure_text(), "");
+    ASSERT_FALSE(machine.storage.exists("/data/checkpoint")) << "begun after " << delay.count() << " ns";
+  }
 }
 
 TEST(sequencer_node, a_checkpoint_of_truncated_messages_shows_no_loss_once_quorum_acks_is_on) {
