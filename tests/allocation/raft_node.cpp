@@ -20,8 +20,8 @@
 namespace lockstep::raft {
 namespace {
 
-constexpr std::size_t warm_up = 3000;
-constexpr std::size_t measured = 2000;
+constexpr std::size_t warm_up = 1000;
+constexpr std::size_t in_a_round = 128;  // more than a chunk of the log
 constexpr std::size_t group_size = 3;
 
 struct counter {
@@ -96,34 +96,28 @@ awaitable<void> propose(node<counter>& leader, std::size_t commands, const std::
   }
 }
 
-// The same clients run before and after the count starts, so their startup is not counted.
-awaitable<void> propose_and_count(node<counter>& leader, const std::string& command, std::size_t& busy,
-                                  std::size_t clients, std::size_t& before, std::size_t& after) {
-  co_await propose(leader, warm_up, command);
-  if (++busy == clients) before = test::allocations();
-  co_await propose(leader, measured, command);
-  if (busy-- == clients) after = test::allocations();
+awaitable<void> propose_until(const bool& is_done, node<counter>& leader, const std::string& command) {
+  while (!is_done) co_await propose(leader, 1, command);
 }
 
-awaitable<std::size_t> counted_proposals(node<counter>& leader, std::size_t clients) {
+// Counts in rounds, because rare events such as the growth of a file change which frames Asio has cached.
+awaitable<std::size_t> allocations_in_a_round(node<counter>& leader, std::size_t clients) {
   const std::string command(256, 'x');
-  std::size_t busy = 0, before = 0, after = 0;
-  task_group all(co_await this_coro::executor);
-  for (std::size_t i = 0; i < clients; ++i) {
-    all.spawn(propose_and_count(leader, command, busy, clients, before, after));
-  }
-  co_await all.join();
-  co_return after - before;
+  bool is_done = false;
+  task_group others(co_await this_coro::executor);
+  for (std::size_t i = 1; i < clients; ++i) others.spawn(propose_until(is_done, leader, command));
+  co_await propose(leader, warm_up, command);
+  const auto round = [&] { return propose(leader, in_a_round, command); };
+  const std::size_t fewest = co_await test::fewest_allocations(round, 100);  // about each second one has none
+  is_done = true;
+  co_await others.join();
+  co_return fewest;
 }
 
 TEST_P(raft_allocation_group, allocates_nothing_for_a_proposal) {
   ASSERT_TRUE(test::run_until(io, [&] { return nodes[0]->core().role() == role::leader; }));
-  // The mix of live coroutines varies with three nodes on one thread. If no cached frame is large enough, Asio frees
-  // one and allocates. That depends on timing, not on the number of proposals or batches.
-  constexpr std::size_t proposals_for_one = 100;
-  const std::size_t counted = test::run_counting(io, counted_proposals(*nodes[0], GetParam()));
-  EXPECT_LT(counted, GetParam() * measured / proposals_for_one);
-  EXPECT_GE(machines[0].applied, GetParam() * (warm_up + measured));
+  EXPECT_EQ(test::run_counting(io, allocations_in_a_round(*nodes[0], GetParam())), 0u);
+  EXPECT_GE(machines[0].applied, GetParam() * warm_up);
 }
 
 INSTANTIATE_TEST_SUITE_P(of_clients, raft_allocation_group, testing::Values(1, 16),

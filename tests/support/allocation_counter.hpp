@@ -29,13 +29,13 @@ class allocation_count {
 
 inline constexpr std::size_t max_rounds = 12;
 
-/// Awaits `round()` until it allocates nothing, at most max_rounds times. @return the lowest count of a round.
+/// Awaits `round()` until it allocates nothing, at most `rounds` times. @return the lowest count of a round.
 /// A path that allocates does so in every round. A timer, such as the log's check of its directory, allocates in a few
 /// only: its task takes blocks out of Asio's cache, which is then filled again.
 template <class Round>
-awaitable<std::size_t> fewest_allocations(Round round) {
+awaitable<std::size_t> fewest_allocations(Round round, std::size_t rounds = max_rounds) {
   std::size_t fewest = std::numeric_limits<std::size_t>::max();
-  for (std::size_t i = 0; i < max_rounds && fewest != 0; ++i) {
+  for (std::size_t i = 0; i < rounds && fewest != 0; ++i) {
     const allocation_count allocated;
     co_await round();
     fewest = std::min(fewest, allocated());
