@@ -51,7 +51,7 @@ SHIPPING = [
     Origin("include/lockstep/shipping/detail/node_*.hpp", r"about::\w+, true,\s", section=FOLLOWERS),
     Origin(
         "include/lockstep/shipping/detail/node_*.hpp",
-        r'theirs.leader \+ " was|return successor\(\).leader|other.name \+\s+" leads another',
+        r'theirs.leader \+ " was|return successor\(\).leader|other.name \+ \(other.leads',
         "split brain: {}",
         FOLLOWERS,
     ),
