@@ -92,6 +92,22 @@ TEST_F(cityhall_pair, both_keep_their_new_roles_under_their_old_command_lines) {
   expect_to_follow(referred, *second);
 }
 
+TEST_F(cityhall_pair, an_emptied_leader_stops_when_its_successor_calls) {
+  ASSERT_EQ(client(second->clients(), {"promote"}).code, 0);
+  expect_to_follow(*first, *second);
+  first.reset();
+  std::filesystem::remove_all(dir / "first");
+  first.emplace(as_leader);
+  first->log().wait_for("leads another database, so this node stops");
+  EXPECT_EQ(client(first->clients(), {"put", "late", "x"}).code, 3);
+
+  first.reset();
+  std::filesystem::remove_all(dir / "first");
+  first.emplace(replica_of(*second, dir / "first", {"--port", "0"}));
+  expect_to_follow(*first, *second, "later");
+  EXPECT_EQ(get(first->clients(), "key"), "value\n");
+}
+
 TEST_F(cityhall_pair, a_leader_whose_log_was_cut_short_is_repaired) {
   const std::string segment = dir / "first/log/00000000000000000001.seg";
   for (const char* const key : {"kept", "halved", "gone"}) expect_to_follow(*second, *first, key);
