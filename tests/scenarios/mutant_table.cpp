@@ -21,6 +21,8 @@ namespace {
 using json = nlohmann::ordered_json;
 
 constexpr unsigned longest_run_s = 60;  // real seconds; a run that takes longer hangs
+// The scenario that kills a mutant may reach it in one seed of hundreds, while another passes it harmlessly in each.
+constexpr std::uint64_t seeds_to_reach = 500;
 
 // The scenarios that are most likely to expose a bug in `block`.
 std::vector<std::string> likely_scenarios(std::string_view block) {
@@ -135,7 +137,7 @@ class hunt {
       place* next = nullptr;
       for (place& each : among) {
         // Skip a scenario that has not reached the mutant if another one has.
-        const bool is_elsewhere = each.done != 0 && each.reached == 0 && reached_ != 0;
+        const bool is_elsewhere = each.done >= seeds_to_reach && each.reached == 0 && reached_ != 0;
         if (each.fails_anyway || is_elsewhere || each.done == options_.seeds) continue;
         if (!next || (each.done == 0 && next->done != 0) || (next->done != 0 && each.spent < next->spent)) next = &each;
       }
