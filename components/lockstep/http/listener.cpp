@@ -13,6 +13,11 @@
 #define RESTINIO_USE_BOOST_ASIO
 #endif
 
+// RESTinio 0.6 does not compile once its copy of expected-lite stands for C++23's std::expected.
+#if __has_include(<restinio/third_party/expected-lite/expected.hpp>) && !defined(nsel_CONFIG_SELECT_EXPECTED)
+#define nsel_CONFIG_SELECT_EXPECTED nsel_EXPECTED_NONSTD  // NOLINT(readability-identifier-naming)
+#endif
+
 #include <poll.h>
 #include <strings.h>
 #include <sys/socket.h>
