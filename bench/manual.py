@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Measures the manual's figures, saves them in bench/results.json, and renders the pages and the plot from that file.
 
 A page marks each generated part as <!-- figure NAME -->...<!-- end -->; manual_pages.py defines the names.
@@ -7,8 +7,6 @@ Each round measures every section, and the file is saved after each. A section t
 the others go on. SIGINT and SIGTERM end the run, and render what it has. The data goes to TMPDIR, which should be on a
 disk. The exit code is 1 if a section has failed, a figure is missing, or --check finds a difference.
 """
-
-from __future__ import annotations
 
 import argparse
 import datetime

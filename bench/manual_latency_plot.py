@@ -1,7 +1,5 @@
 """docs/latency.svg: latency against a fixed rate of writes."""
 
-from __future__ import annotations
-
 import manual_pages as pages
 import manual_results as rows
 from manual_plot import stamp

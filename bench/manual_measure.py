@@ -1,7 +1,5 @@
 """The sections of manual.py. Each measures one round with the other scripts of bench/, and yields named samples."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform
@@ -14,18 +12,20 @@ import sys
 import tempfile
 import time
 from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, Callable, Iterable, Iterator, TypeVar
+from typing import Any
 
 BENCH = Path(__file__).resolve().parent
 sys.path += [str(BENCH / folder) for folder in ("live_files", "peers", "prkdb")]
 
 import manual_results as rows
 import run
-from live_files import compare as live, synchronizers
+from live_files import compare as live
+from live_files import synchronizers
 from peers.contests import HEADLINE_SECONDS, LATENCY_SECONDS, Load, Measured, RaftNodes, Setting, output_of
 from peers.device_writes import count_device_writes
 from peers.instructions import count_instructions
@@ -34,7 +34,6 @@ from prkdb import compare as databases
 from prkdb.systems import until
 
 Samples = Iterator[tuple[str, float]]
-Item = TypeVar("Item")
 
 
 @dataclass
@@ -51,7 +50,7 @@ class Round:
     def lasting(self, least_seconds: float) -> Setting:
         return Setting(self.programs, self.peers, max(self.seconds, least_seconds))
 
-    def in_turns(self, sides: Iterable[Item]) -> list[Item]:
+    def in_turns[Item](self, sides: Iterable[Item]) -> list[Item]:
         """Reverses the order in every second round, so that no side always follows the other."""
         return list(sides)[:: -1 if self.number % 2 else 1]
 

@@ -1,12 +1,10 @@
 """The generated parts of the pages: each name of a <!-- figure NAME --> marker, and its text."""
 
-from __future__ import annotations
-
 import math
 import re
 import sys
+from collections.abc import Iterable
 from pathlib import Path
-from typing import Iterable
 
 import manual_results as rows
 from manual_results import ROOT, Ratio, Results

@@ -1,7 +1,5 @@
 """docs/benchmarks.svg: lockstep's rate as a multiple of other systems' and of its limits."""
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
 from typing import Any

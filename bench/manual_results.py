@@ -1,7 +1,5 @@
 """bench/results.json: the measurements from which the manual's figures are rendered."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import statistics

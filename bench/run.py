@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Runs the benchmarks as pairs, a limit and lockstep, and reports their ratios.
 
 usage: run.py BIN-DIR [append|ship] [--quick] [--filter REGEX] [--rounds N] [--list] [--out DIR]
@@ -12,8 +12,6 @@ Writes report.json to BIN-DIR/../bench-report, and without a part also ratios.pn
 could not run, never because of a ratio. docs/benchmarks.md defines the limits.
 """
 
-from __future__ import annotations
-
 import argparse
 import datetime
 import json
@@ -24,7 +22,8 @@ import statistics
 import subprocess
 import sys
 import tempfile
-from typing import Any, Callable
+from collections.abc import Callable
+from typing import Any
 
 Row = dict[str, Any]  # one row of a benchmark's JSON
 Rates = tuple[float, float]

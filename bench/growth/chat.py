@@ -1,7 +1,5 @@
 """The chat: three nodes with the default election."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

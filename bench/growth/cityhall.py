@@ -1,7 +1,5 @@
 """CityHall: a leader, and replicas that join it."""
 
-from __future__ import annotations
-
 import json
 import time
 from typing import Any

@@ -1,24 +1,21 @@
 """Runs the built programs in a temporary directory, and reads from /proc what they cost."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys
 import tempfile
 import threading
 import time
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Callable, Iterator, TypeVar
 
 sys.path.append(str(Path(__file__).resolve().parent.parent))
 from live_files.synchronizers import free_ports  # noqa: E402
 from prkdb.systems import until  # noqa: E402
 
 Process = subprocess.Popen[bytes]
-Sample = TypeVar("Sample")
 counts_kernel = True  # in processor_seconds()
 
 
@@ -58,7 +55,7 @@ class Cost:
 
 
 @contextmanager
-def sampled(measure: Callable[[], Sample], interval_seconds: float) -> Iterator[list[Sample]]:
+def sampled[Sample](measure: Callable[[], Sample], interval_seconds: float) -> Iterator[list[Sample]]:
     """Measures at once, and then on another thread until the block ends."""
     samples, ended = [measure()], threading.Event()
 

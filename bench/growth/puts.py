@@ -1,13 +1,11 @@
 """Measurements that CityHall and raft_node share. Their load comes from the `bench` command of each client."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import time
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Iterator
 
 from lab import Lab, Process, bare_syncs, cost_of, has_socket, processor_seconds
 from tables import Figure, Figures

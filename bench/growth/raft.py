@@ -1,7 +1,5 @@
 """raft_node: a group of three."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import time

@@ -1,20 +1,18 @@
 #!/usr/bin/env python3
 """Measures how the cost of CityHall, raft_node and the chat grows with ten times the work."""
 
-from __future__ import annotations
-
 import argparse
 import re
 import resource
 import signal
 import subprocess
 import sys
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
 from itertools import groupby
 from pathlib import Path
-from typing import Callable, Iterator
 
 import chat
 import cityhall

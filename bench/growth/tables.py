@@ -1,9 +1,8 @@
 """Figures, and the Markdown tables that show how they grow."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Iterator, Literal
+from typing import Literal
 
 HIGHEST_RATIO = 12  # for ten times the work
 

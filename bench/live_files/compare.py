@@ -1,8 +1,6 @@
 #!/usr/bin/env python3
 """Times live_node beside Syncthing, lsyncd and Unison: from a save in one folder until both others can read it."""
 
-from __future__ import annotations
-
 import argparse
 import ctypes
 import filecmp
@@ -17,10 +15,10 @@ import sys
 import tempfile
 import time
 from collections import defaultdict
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Callable, Iterator
 
 import synchronizers
 from synchronizers import Group

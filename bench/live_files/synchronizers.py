@@ -1,7 +1,5 @@
 """Starts each synchronizer on three folders, on loopback only, with its fastest settings."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,15 +1,13 @@
 #!/usr/bin/env python3
 """Measures lockstep and the systems that it replaces in turns, with the same durability, and prints the ratios."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import re
 import statistics
 import sys
+from collections.abc import Callable
 from pathlib import Path
-from typing import Callable
 
 BENCH = Path(__file__).resolve().parent.parent
 sys.path += [str(BENCH), str(BENCH / "prkdb")]

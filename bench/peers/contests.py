@@ -1,17 +1,16 @@
 """The rows of compare.py: what each side runs. Every measurement starts its own processes, with empty directories."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
 import subprocess
 import tempfile
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, Callable, Iterator
+from typing import Any
 
 from run import find_pairs
 from systems import ALL, PORTS, System, until

@@ -1,7 +1,5 @@
 """What the block device under TMPDIR writes while three raft_node take a steady load. Cloud disks ration that."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from dataclasses import dataclass

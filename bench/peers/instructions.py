@@ -1,7 +1,5 @@
 """Counts the user instructions of one put with callgrind: in raft_ctl, and in each of three raft_nodes."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import tempfile

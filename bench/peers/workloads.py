@@ -1,14 +1,12 @@
 """The loads of applications, for a typed store and for etcd: many connections, reads, large values, watches, TLS."""
 
-from __future__ import annotations
-
 import resource
 import subprocess
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Iterator
 
 from contests import KEYS, VALUE_BYTES, Contest, Setting, addresses, output_of
 from systems import Etcd, System

@@ -1,8 +1,6 @@
 #!/usr/bin/env python3
 """Measures PrkDB beside Redis and PostgreSQL (asynchronous), and beside etcd and NATS JetStream (quorum)."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import statistics
@@ -10,9 +8,10 @@ import sys
 import tempfile
 import time
 from collections import defaultdict
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import Any, Iterator
+from typing import Any
 
 from systems import ALL, System
 

@@ -1,7 +1,5 @@
 """The systems of compare.py on loopback. Each leader syncs a write to disk before it acknowledges it."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os
@@ -9,10 +7,11 @@ import signal
 import socket
 import subprocess
 import time
+from collections.abc import Callable
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
-from typing import Any, Callable
+from typing import Any
 
 PORTS = itertools.count(21000, 10)
 

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Draws the table of lockstep_bench_overload, which comes on standard input: overload_plot.py FILE"""
 
 import csv

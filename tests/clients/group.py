@@ -81,7 +81,7 @@ class GroupCase(Case):
         self.addCleanup(made.close)
         return made
 
-    def behind_proxy(self, tls: bool = False, release: str = "new", **options: Any) -> tuple[Any, "Proxy"]:
+    def behind_proxy(self, tls: bool = False, release: str = "new", **options: Any) -> tuple[Any, Proxy]:
         self.found(0, tls=tls)
         self.addresses = ["unix:1.socket"]  # relative, so that the client cannot go around the proxy
         self.start(1, release)

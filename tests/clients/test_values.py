@@ -16,7 +16,7 @@ import warnings
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
 from typing import Any, NamedTuple
 
@@ -216,7 +216,7 @@ class Values(unittest.TestCase):
         self.assertEqual((got, set(got), repr(got)), (counts, set(counts), repr(counts)))
         self.assertEqual((json.dumps(got), f"{lease}", lease // 10**6), (json.dumps(counts), "1500000001", 1500))
         self.assertEqual((lease.to_timedelta(), lease.total_seconds()), (timedelta(seconds=1.5), 1.500000001))
-        self.assertEqual(until.to_datetime(), datetime(1970, 1, 2, tzinfo=timezone.utc))
+        self.assertEqual(until.to_datetime(), datetime(1970, 1, 2, tzinfo=UTC))
         for same in got, copy.deepcopy(got), pickle.loads(pickle.dumps(got)):
             self.assertEqual(encode(shape, same), encode(shape, given))
         self.assertEqual(received("tuple<1/1000s<u8>,i64>", [pause, until]), [100, 86400])

@@ -6,11 +6,11 @@ import os
 import re
 import shutil
 import time
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Callable
+from typing import Any
 
 import yaml  # type: ignore
-
 from container import Container, Machine, Mount, Spec
 from waiting import Failure, NotYet, expect, wait_for
 

@@ -4,7 +4,7 @@ import re
 import shlex
 import subprocess
 import sys
-from typing import Callable
+from collections.abc import Callable
 
 from compose import Project
 from container import REPOSITORY, Container, Machine

@@ -7,8 +7,9 @@ import functools
 import json
 import sys
 import zipfile
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Callable
+from typing import Any
 
 import yaml  # type: ignore
 from jsonschema import Draft202012Validator, validators

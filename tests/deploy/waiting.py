@@ -1,7 +1,7 @@
 """Waiting for conditions."""
 
 import time
-from typing import Callable
+from collections.abc import Callable
 
 PATIENCE_SECONDS = 90
 

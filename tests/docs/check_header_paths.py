@@ -10,8 +10,8 @@ tests/headers/moved.txt have no contract to read, so only the changelog may name
 import os
 import re
 import sys
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Iterator
 
 HEADER = re.compile(r"(?<![\w./*>-])[\w./-]*\w\.hpp\b")
 THIRD_PARTY = re.compile(r"asio[./]")

@@ -12,8 +12,8 @@ usage: check_reference.py XML_FOLDER PAGE...    (in the repository's root, after
 
 import re
 import sys
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Iterator
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 

@@ -4,8 +4,6 @@
 The time is a multiple of that of a small program with Asio's coroutines alone. Takes about 8 minutes.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import pathlib

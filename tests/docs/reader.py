@@ -88,7 +88,7 @@ class Reader:
         )
         self._send("trap 'first_failure=${first_failure:-$?}' ERR")
 
-    def __enter__(self) -> "Reader":
+    def __enter__(self) -> Reader:
         return self
 
     def __exit__(self, failure: object, *_: object) -> None:

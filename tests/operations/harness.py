@@ -14,7 +14,6 @@ import unittest
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
 
 import page
 
@@ -22,7 +21,6 @@ sys.path.append(str(page.SOURCE / "tests/docs"))
 
 import reader  # noqa: E402
 
-T = TypeVar("T")
 PATIENCE_SECONDS = 60
 BIN = Path(os.environ.get("LOCKSTEP_BIN", page.SOURCE / "build/release/bin")).resolve()
 os.environ["PATH"] = f"{BIN}:{os.environ['PATH']}"  # for programs that a test starts outside a Case's environment
@@ -31,7 +29,7 @@ PORTS = itertools.count(20000)  # below the ports that the system hands out
 WARNING = re.compile(r"^\S+ (?:warning|error) +\[.*?\] (.*)$|^\S+ \S+ - \S+ - (?:WARNING|ERROR) - (.*)$", re.M)
 
 
-def until(condition: Callable[[], T]) -> T:
+def until[T](condition: Callable[[], T]) -> T:
     deadline = time.monotonic() + PATIENCE_SECONDS
     while not (result := condition()):
         if time.monotonic() > deadline:

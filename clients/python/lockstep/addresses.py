@@ -4,8 +4,6 @@ A member advertises the address at which the other members reach it. From this m
 another node. So a given address that reaches a member is used for that member, as in rpc/detail/server_list.hpp.
 """
 
-from __future__ import annotations
-
 STRANGER = -1  # in place of the id of a node of another group
 
 

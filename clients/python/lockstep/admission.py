@@ -1,7 +1,5 @@
 """Bounds the bytes that a client has in flight, so that further calls wait at the client."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import time

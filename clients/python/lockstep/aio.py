@@ -1,7 +1,5 @@
 """The client for asyncio. Other threads run the blocking client's code, including its encoding and decoding."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """The types that a group announces. They change when the service is upgraded."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Points a warning at the program's line that has called the client."""
 
-from __future__ import annotations
-
 import sys
 import warnings
 from contextvars import ContextVar

@@ -5,17 +5,13 @@ no lock. Shared state changes by single assignments and single operations of a d
 call has left behind stops counting when the call is over.
 """
 
-from __future__ import annotations
-
 import _thread
 import contextlib
 import contextvars
 import threading
 import time
 from collections.abc import Callable, Generator, Iterator
-from typing import Any, Generic, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 CHECK_SECONDS = 0.25  # the longest wait between two checks for a cancellation or an abandoned claim
 
@@ -39,8 +35,8 @@ class Call:
     def current() -> Call:
         return _current.get() or Call()
 
-    def run(self, work: Callable[[], T]) -> T:
-        def perform() -> Generator[T, None, None]:
+    def run[T](self, work: Callable[[], T]) -> T:
+        def perform() -> Generator[T]:
             _current.set(self)
             yield work()
 
@@ -63,7 +59,7 @@ def check_cancellation() -> None:
         raise Cancelled
 
 
-class Claims(dict[Call, T]):
+class Claims[T](dict[Call, T]):
     """What each call holds, in the order of arrival."""
 
     def valid(self) -> list[tuple[Call, T]]:
@@ -119,7 +115,7 @@ class Line(Claims[Bell]):
             bell.ring()
 
 
-class Job(Generic[T]):
+class Job[T]:
     """Work for another thread, where no signal handler runs. It continues when a waiter gives up."""
 
     def __init__(self, work: Callable[[], T]) -> None:
@@ -181,7 +177,7 @@ class Job(Generic[T]):
             listener()
 
 
-def take(shared: list[T]) -> T | None:
+def take[T](shared: list[T]) -> T | None:
     """Removes the last item, which no other thread gets."""
     try:
         return shared.pop()

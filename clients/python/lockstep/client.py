@@ -1,13 +1,11 @@
 """Calls a service's requests by their names."""
 
-from __future__ import annotations
-
 import copy
 import ssl
 import time
 from collections.abc import Iterable
 from dataclasses import is_dataclass
-from typing import Any, TypeVar
+from typing import Any, Self
 
 from .calls import Call
 from .connection import parse_address
@@ -19,8 +17,6 @@ from .values import NO_FIELDS, Decoding
 from .watch import Watch
 
 NO_VALUE: Any = object()
-
-_Self = TypeVar("_Self", bound="BaseClient")
 
 
 class BaseClient:
@@ -54,7 +50,7 @@ class BaseClient:
         """The id of the session: 0 before the first apply(), and once it has ended or may have."""
         return self._parts().session.id()
 
-    def with_timeout(self: _Self, timeout: float) -> _Self:
+    def with_timeout(self, timeout: float) -> Self:
         """This client with another time limit. Both have one session, and closing either closes both."""
         made = copy.copy(self)
         made.timeout = _checked_limit(timeout)

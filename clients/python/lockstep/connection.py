@@ -1,7 +1,5 @@
 """One connection to a member, with one call or stream at a time (docs/formats.md, "Calls")."""
 
-from __future__ import annotations
-
 import math
 import ssl
 import struct

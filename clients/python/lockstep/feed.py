@@ -1,7 +1,5 @@
 """Keeps a watch's stream open at some member."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import struct

@@ -1,7 +1,5 @@
 """The connections that wait for the next call."""
 
-from __future__ import annotations
-
 from .calls import take
 from .connection import Connection
 

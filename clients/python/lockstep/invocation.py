@@ -1,7 +1,5 @@
 """Encodes one request by the announced types, sends it, and decodes its answer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Looks up host names on other threads, since the system's resolver takes no time limit."""
 
-from __future__ import annotations
-
 import ipaddress
 import math
 import socket

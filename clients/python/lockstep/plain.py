@@ -1,7 +1,5 @@
 """Finds the numbers, bytes and fields in the types that programs use. Each function looks at one level only."""
 
-from __future__ import annotations
-
 import dataclasses
 import sys
 from collections.abc import Mapping

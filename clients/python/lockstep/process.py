@@ -1,7 +1,5 @@
 """Gives each process its own session and connections, and ends them with that process."""
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import multiprocessing

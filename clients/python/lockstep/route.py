@@ -1,7 +1,5 @@
 """Takes a call to a member that answers it, and retries (docs/formats.md, "A client of a service")."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import math

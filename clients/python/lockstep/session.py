@@ -1,7 +1,5 @@
 """Numbers commands, so that the group applies each one once (docs/formats.md, "Commands and sessions")."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import itertools

@@ -1,7 +1,5 @@
 """Parses the text in which a service describes its types (docs/formats.md, "Services")."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Hashable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A socket to the first of several addresses that accepts, with or without TLS."""
 
-from __future__ import annotations
-
 import errno
 import os
 import select

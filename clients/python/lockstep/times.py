@@ -1,18 +1,16 @@
 """Durations and times: the counts that a service sends, and the values that carry a unit."""
 
-from __future__ import annotations
-
 import functools
 import math
 import re
 import sys
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta
 from fractions import Fraction
 from typing import Any, ClassVar
 
 from .plain import is_numpy
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _UNITS = {name: Fraction(1, 1000**power) for power, name in enumerate("s ms us ns ps fs as".split())}
 _UNITS.update(m=Fraction(60), h=Fraction(3600), d=Fraction(86400), w=Fraction(7 * 86400))
 _WORDS = {"m": "minute", "h": "hour", "d": "day", "w": "week"}

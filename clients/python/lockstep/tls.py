@@ -1,7 +1,5 @@
 """A TLS context that follows its files when they are renewed (docs/tls.md)."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import os

@@ -1,7 +1,5 @@
 """Converts between Python's values and a service's bytes, along a shape (docs/formats.md, "Values")."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import re

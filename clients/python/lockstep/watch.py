@@ -1,7 +1,5 @@
 """Follows the changes that a service publishes (docs/formats.md, "A client of a service")."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import struct

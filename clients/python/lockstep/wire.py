@@ -1,15 +1,12 @@
 """The bytes of handshakes and frames (docs/formats.md, "Frames"). No I/O."""
 
-from __future__ import annotations
-
 import struct
 from dataclasses import dataclass
-from typing import TypeAlias
 
 import xxhash
 
-Bytes: TypeAlias = "bytes | memoryview"
-Pieces: TypeAlias = "bytes | tuple[bytes, ...]"  # each layer adds its prefix without copying the rest
+type Bytes = bytes | memoryview
+type Pieces = bytes | tuple[bytes, ...]  # each layer adds its prefix without copying the rest
 
 MAX_PAYLOAD_BYTES = 16 << 20
 HEADER_BYTES = 24

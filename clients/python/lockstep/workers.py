@@ -1,7 +1,5 @@
 """The threads that perform awaited calls."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections import deque

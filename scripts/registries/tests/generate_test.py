@@ -61,7 +61,7 @@ class GenerateTest(unittest.TestCase):
         self.addCleanup(server.shutdown)
         return f"http://127.0.0.1:{server.server_port}"
 
-    def run_script(self, *arguments: object) -> "subprocess.CompletedProcess[str]":
+    def run_script(self, *arguments: object) -> subprocess.CompletedProcess[str]:
         folders = ["--vcpkg", self.output / "vcpkg", "--conan", self.output / "conan"]
         command = [sys.executable, "-B", GENERATE, "--owner", "Some-Owner", *folders, *arguments]
         environment = os.environ | {"no_proxy": "127.0.0.1"}
