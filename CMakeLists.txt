@@ -1,10 +1,13 @@
-cmake_minimum_required(VERSION 3.24)
+# lockstep requires CMake 4.4. The lower bound is for the Debian packages and the images, which Debian's own CMake builds.
+cmake_minimum_required(VERSION 3.24...4.4)
 
 project(
   lockstep
   VERSION 0.5.0
   DESCRIPTION "Header-only C++20 coroutine toolkit for programs that must agree over a network"
   LANGUAGES CXX)
+
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)  # there are none, and the scan preprocesses each file once more
 
 option(LOCKSTEP_USE_BOOST_ASIO "Run on Boost.Asio instead of standalone Asio" OFF)
 include(cmake/LockstepPrograms.cmake)  # LOCKSTEP_BUILD_TESTS, _EXAMPLES, _BENCHMARKS

@@ -7,6 +7,8 @@
 # bench/syncs/       lockstep_bench_syncs, where liburing is installed
 # bench/growth/      scripts that run the example programs
 
+cmake_minimum_required(VERSION 4.4)
+
 find_package(benchmark REQUIRED)
 
 option(LOCKSTEP_OPTIMIZE_BENCHMARKS "Off where the benchmarks are only checked, and measure nothing" ON)
@@ -53,7 +55,7 @@ if(TARGET ledger)
   find_package(SQLite3 REQUIRED)
   add_executable(lockstep_bench_service service/large_states.cpp)
   target_include_directories(lockstep_bench_service PRIVATE "${PROJECT_SOURCE_DIR}/examples")
-  target_link_libraries(lockstep_bench_service PRIVATE lockstep_compiled SQLite::SQLite3)
+  target_link_libraries(lockstep_bench_service PRIVATE lockstep_compiled SQLite3::SQLite3)
   add_test(NAME lockstep_bench_service COMMAND lockstep_bench_service 2)
   set_tests_properties(lockstep_bench_service PROPERTIES LABELS e2e TIMEOUT 300)
 endif()

@@ -5,7 +5,7 @@
 # A static library that also links into a shared one.
 function(lockstep_add_static target)
   add_library(${target} STATIC EXCLUDE_FROM_ALL ${ARGN})
-  set_target_properties(${target} PROPERTIES POSITION_INDEPENDENT_CODE ON)
+  set_target_properties(${target} PROPERTIES POSITION_INDEPENDENT_CODE ON CXX_SCAN_FOR_MODULES OFF)
   # With -fPIC alone, g++ would not inline the library's functions into each other.
   target_compile_options(${target} PRIVATE $<$<CXX_COMPILER_ID:GNU>:-fno-semantic-interposition>)
 endfunction()

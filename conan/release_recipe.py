@@ -44,7 +44,7 @@ class LockstepConan(ConanFile):
             self.requires(self._restinio, transitive_headers=True, transitive_libs=True, options={"asio": asio})
 
     def build_requirements(self) -> None:
-        self.tool_requires("cmake/[>=3.24]")
+        self.tool_requires("cmake/[>=4.4]")
 
     def package_id(self) -> None:
         self.info.clear()

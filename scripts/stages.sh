@@ -33,9 +33,10 @@ table="
   debian13    release   . README.md docs/tutorial.md docs/raft-operations.md template/README.md
   package     release   . *.md
 "
-build_files='CMakeLists.txt CMakePresets.json cmake dev scripts/stages.sh scripts/*.py tests/CMakeLists.txt tests/mutants'
+build_files='CMakeLists.txt CMakePresets.json pyproject.toml cmake dev scripts/stages.sh scripts/*.py tests/CMakeLists.txt tests/mutants'
 
 unset CXX # the stages choose their compilers
+export PATH=$PWD/build/venv/bin:$PATH # as in ./dev
 export LOCKSTEP_WERROR=ON
 export CMAKE_BUILD_PARALLEL_LEVEL=${CMAKE_BUILD_PARALLEL_LEVEL:-$(nproc)}
 export CTEST_PARALLEL_LEVEL=${CTEST_PARALLEL_LEVEL:-$((4 * CMAKE_BUILD_PARALLEL_LEVEL))}
@@ -57,6 +58,7 @@ stage_syntax() {
 stage_headers() {
   cmake --preset release >/dev/null
   local checks='pure|floors|moved|asio_version|flavor|boost|mixed_flavors|value_errors[.].*|near_misses[.]g.*'
+  checks+='|g[+][+][.]libstdc[+][+][.]c[+][+]20' # the tests are C++23, so they let pass what C++20 lacks
   scripts/brief_ctest.py --preset checks --tests-regex "^(headers[.]($checks)|package[.](find_package|template_fetched|versions|sources))\$"
 }
 

@@ -1,5 +1,6 @@
-cmake_minimum_required(VERSION 3.24)
+cmake_minimum_required(VERSION 4.4)
 project(my_service LANGUAGES CXX)
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)  # remove this line if you write modules
 
 # Only what the engine in service.hpp needs is compiled. Remove LOCKSTEP_WITHOUT_RAFT if another file needs Raft.
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS service.hpp)

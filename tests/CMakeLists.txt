@@ -8,6 +8,8 @@
 # A test's label is its kind: unit, e2e, sim, fuzz, headers or package. In a part it is KIND.PART, and the target
 # lockstep_part_PART builds what these tests need. `./dev test PART` uses both.
 
+cmake_minimum_required(VERSION 4.4)
+
 find_package(GTest REQUIRED)
 include(GoogleTest)
 find_program(BASH_PROGRAM bash REQUIRED)
@@ -22,7 +24,6 @@ target_compile_options(lockstep_tests_pch PUBLIC "${lockstep_quick_to_compile}")
 configure_file(support/paths.cpp.in lockstep_units/paths.cpp @ONLY)
 add_library(lockstep_tests_main STATIC EXCLUDE_FROM_ALL "${CMAKE_CURRENT_BINARY_DIR}/lockstep_units/paths.cpp")
 target_include_directories(lockstep_tests_main PRIVATE support)
-target_compile_features(lockstep_tests_main PRIVATE cxx_std_20)
 target_link_libraries(lockstep_tests_main PUBLIC GTest::gtest_main)
 
 function(lockstep_part_needs part)
@@ -231,8 +232,8 @@ add_test(NAME release.stages COMMAND "${PROJECT_SOURCE_DIR}/scripts/tests/test_r
 add_test(NAME dev.other_systems COMMAND "${PROJECT_SOURCE_DIR}/scripts/tests/test_dev.sh")
 set_tests_properties(release.stages dev.other_systems PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77)
 
-# Debian's Python, which has its python3-yaml and python3-xxhash.
-find_program(LOCKSTEP_SYSTEM_PYTHON python3 HINTS /usr/bin)
+# The Python into which ./dev installs the packages of pyproject.toml.
+find_program(LOCKSTEP_PYTHON python3 HINTS "${PROJECT_SOURCE_DIR}/build/venv/bin" NO_CACHE)
 
 add_subdirectory(clients)
 add_subdirectory(docs)

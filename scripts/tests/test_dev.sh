@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What ./dev does on other systems. Stand-ins for uname, apt and CMake describe the system, and note what is run.
+# What ./dev does on other systems. Stand-ins for uname, apt and the tools describe the system, and note what is run.
 set -euo pipefail
 source=$(cd "$(dirname "$0")/../.." && pwd)
 # shellcheck source=tests/support/verdicts.sh
@@ -19,7 +19,13 @@ echo "${SYSTEM:-Linux}"
 END
 stand_in id <<<'echo 0'
 stand_in cmake <<'END'
-if [ "$1" = --version ]; then echo "cmake version ${CMAKE:-3.25.1}"; else echo "cmake $*" >>calls; fi
+if [ "$1" = --version ]; then echo "cmake version ${CMAKE:-4.4.0}"; else echo "cmake $*" >>calls; fi
+END
+stand_in g++ <<'END'
+echo "${GCC:-16.1.0}"
+END
+stand_in python3 <<'END'
+echo "Python ${PYTHON:-3.15.0}"
 END
 stand_in dpkg-query <<'END'
 ! grep -qw -- "$4" installed || echo 'install ok installed'
@@ -41,7 +47,7 @@ new_system() {
 dev() { # STATUS ARGUMENT...
   local status=0
   : >calls
-  env -u CMAKE_PREFIX_PATH PATH="$scratch/bin:$PATH" ./dev "${@:2}" >output 2>&1 || status=$?
+  env -u CMAKE_PREFIX_PATH -u CXX PATH="$scratch/bin:$PATH" ./dev "${@:2}" >output 2>&1 || status=$?
   [ "$status" = "$1" ] || fail "./dev ${*:2} exits with $status: $(cat output)"
 }
 has() { grep -qF -- "$2" "$1" || fail "no \`$2\` in: $(cat "$1")"; } # FILE TEXT
@@ -57,9 +63,13 @@ SYSTEM=Darwin dev 0 help
 dev 2 deps --help
 lacks calls apt-get
 
-CMAKE=3.22.1 dev 1 programs
-has output 'cmake 3.22.1, and lockstep needs 3.24'
+CMAKE=3.31.6 dev 1 programs
+has output 'cmake 3.31.6, and lockstep needs 4.4'
 lacks calls install
+GCC=14.2.0 dev 1 programs
+has output 'g++ 14.2.0, and lockstep needs 16'
+PYTHON=3.9.2 dev 1 programs
+has output 'python3 3.9.2, and lockstep needs 3.15'
 if [ ! -f /usr/local/include/asio.hpp ]; then
   ASIO=1:1.18.1-1 dev 1 programs
   has output 'libasio-dev 1.18.1, and lockstep needs 1.22.1'
@@ -67,7 +77,7 @@ if [ ! -f /usr/local/include/asio.hpp ]; then
 fi
 
 new_system
-UNKNOWN=librocksdb-dev CMAKE=4.1.0 ASIO=1:1.30.2-1 dev 0 programs
+UNKNOWN=librocksdb-dev CMAKE=4.10.0 ASIO=1:1.30.2-1 dev 0 programs
 has output 'offers no package librocksdb-dev'
 has installed libasio-dev
 has calls 'cmake --build'

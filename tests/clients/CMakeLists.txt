@@ -1,5 +1,5 @@
 # The Python client and lockstep-ctl against real members. One file by hand:
-#   LOCKSTEP_BIN=build/quick/bin /usr/bin/python3 tests/clients/test_failover.py -v
+#   LOCKSTEP_BIN=build/quick/bin build/venv/bin/python3 tests/clients/test_failover.py -v
 if(LOCKSTEP_SANITIZE)
   return()
 endif()
@@ -16,13 +16,12 @@ endif()
 target_link_libraries(sample_service PRIVATE lockstep::program)
 target_compile_definitions(sample_service PRIVATE SAMPLE_HAS_PROGRAM)
 add_library(slow_names MODULE slow_names.cpp)
-target_compile_features(slow_names PRIVATE cxx_std_20)
 target_link_libraries(slow_names PRIVATE ${CMAKE_DL_LIBS})
 set_target_properties(slow_names PROPERTIES LIBRARY_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/bin")
 lockstep_part_needs(clients sample_service slow_names lock_service lockstep-ctl lockstep-log)
 foreach(topic IN ITEMS values calls failover ctl identity load engines program formats interrupts processes network
                        asyncio changes settings forwarding backup)
-  add_test(NAME clients.${topic} COMMAND "${LOCKSTEP_SYSTEM_PYTHON}" -B "${CMAKE_CURRENT_SOURCE_DIR}/test_${topic}.py")
+  add_test(NAME clients.${topic} COMMAND "${LOCKSTEP_PYTHON}" -B "${CMAKE_CURRENT_SOURCE_DIR}/test_${topic}.py")
   set_tests_properties(clients.${topic} PROPERTIES LABELS e2e.clients TIMEOUT 600 COST 20
                                                    ENVIRONMENT "LOCKSTEP_BIN=${PROJECT_BINARY_DIR}/bin")
 endforeach()

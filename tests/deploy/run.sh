@@ -12,9 +12,5 @@ for each in ip:iproute2 bwrap:bubblewrap dnsmasq:dnsmasq-base curl:curl openssl:
   command -v "${each%:*}" >/dev/null || skip "${each%:*} is missing (Debian: ${each#*:})"
 done
 "${isolated[@]}" ip link add name probe type bridge || skip "this machine allows no namespaces with a bridge"
-for python in python3 /usr/bin/python3; do
-  if "$python" -c 'import yaml' 2>/dev/null; then
-    exec "${isolated[@]}" "$python" -B -u "$(dirname "$0")/scenarios.py" "$@"
-  fi
-done
-skip "PyYAML is missing (Debian: python3-yaml)"
+python3 -c 'import yaml' 2>/dev/null || skip "PyYAML is missing: ./dev package installs it"
+exec "${isolated[@]}" python3 -B -u "$(dirname "$0")/scenarios.py" "$@"

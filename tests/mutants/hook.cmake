@@ -3,7 +3,7 @@
 #   cmake -DOUTPUT=DIRECTORY [-DCATALOGUE=DIRECTORY] [-DSOURCE=DIRECTORY] -P hook.cmake
 #
 # OUTPUT/files.txt lists the copies. C++ has semicolons and brackets, so no source text is ever used as a CMake list.
-cmake_minimum_required(VERSION 3.24)
+cmake_minimum_required(VERSION 3.24...4.4)
 
 if(NOT OUTPUT)
   message(FATAL_ERROR "usage: cmake -DOUTPUT=DIRECTORY -P hook.cmake")

@@ -19,7 +19,7 @@ foreach(asio IN ITEMS standalone boost)
   add_test(NAME package.qt.${asio} COMMAND "${BASH_PROGRAM}" "${CMAKE_CURRENT_SOURCE_DIR}/qt.sh" ${asio})
   list(APPEND package_tests package.qt.${asio})
 endforeach()
-add_test(NAME package.sources COMMAND "${LOCKSTEP_SYSTEM_PYTHON}" -B "${CMAKE_CURRENT_SOURCE_DIR}/sources.py")
+add_test(NAME package.sources COMMAND "${LOCKSTEP_PYTHON}" -B "${CMAKE_CURRENT_SOURCE_DIR}/sources.py")
 add_test(NAME package.shared.unrelated COMMAND "${BASH_PROGRAM}" "${CMAKE_CURRENT_SOURCE_DIR}/unrelated_plugins.sh")
 list(APPEND package_tests package.sources package.shared.unrelated)
 
@@ -35,7 +35,7 @@ endforeach()
 set_tests_properties(package.debian.bootstrap PROPERTIES FIXTURES_SETUP lockstep_debian_root)
 set_tests_properties(package.debian.clean_root package.debian.image PROPERTIES FIXTURES_REQUIRED lockstep_debian_root)
 
-add_test(NAME package.registries COMMAND "${LOCKSTEP_SYSTEM_PYTHON}" -B "${PROJECT_SOURCE_DIR}/scripts/registries/tests/generate_test.py")
+add_test(NAME package.registries COMMAND "${LOCKSTEP_PYTHON}" -B "${PROJECT_SOURCE_DIR}/scripts/registries/tests/generate_test.py")
 list(APPEND package_tests package.registries package.versions package.conan package.vcpkg package.static_chat)
 
 set_tests_properties(

@@ -75,7 +75,7 @@ check_requested_versions() {
   rm -rf "$project"
   mkdir "$project"
   cat >"$project/CMakeLists.txt" <<'PROJECT'
-cmake_minimum_required(VERSION 3.24)
+cmake_minimum_required(VERSION 4.4)
 project(versions LANGUAGES CXX)
 foreach(version IN ITEMS 0.1 0.1.0 0.2 0.3 0.4 0.5 0.99 1.0)
   find_package(lockstep ${version} QUIET CONFIG)
@@ -95,7 +95,7 @@ check_tls_component() {
   rm -rf "$project"
   mkdir "$project"
   cat >"$project/CMakeLists.txt" <<'PROJECT'
-cmake_minimum_required(VERSION 3.24)
+cmake_minimum_required(VERSION 4.4)
 project(tls LANGUAGES CXX)
 find_package(lockstep REQUIRED COMPONENTS tls)
 add_executable(tls main.cpp)
@@ -123,7 +123,7 @@ check_missing_dependency() {
   rm -rf "$project"
   mkdir "$project"
   cat >"$project/CMakeLists.txt" <<'PROJECT'
-cmake_minimum_required(VERSION 3.24)
+cmake_minimum_required(VERSION 4.4)
 project(missing LANGUAGES CXX)
 set(CMAKE_MODULE_PATH "/mine")
 find_package(lockstep QUIET CONFIG)
@@ -215,6 +215,7 @@ check_python() {
   for command in "$enter" "${install%%  *}"; do
     grep -qF -- "$command" "$source/docs/building.md" || fail "docs/building.md does not have: $command"
   done
+  enter="PATH=$(python3 -c 'import sys; print(sys.base_prefix)')/bin:\$PATH; $enter" # not the system's older one
   mkdir -p "$home"
   cd "$repository"
   as_reader "$home" "$enter; pip download --quiet --retries 1 --dest venv xxhash" || skip "no PyPI"
@@ -234,7 +235,7 @@ check_prkdb() {
   local host=127.21.$(($$ / 250 % 250)).$(($$ % 250 + 1)) # its ports are fixed
   sed "s/localhost\|127.0.0.1/$host/g" "$source/examples/prkdb/replication.cpp" >"$project/shop.cpp"
   {
-    printf 'cmake_minimum_required(VERSION 3.24)\nproject(shop LANGUAGES CXX)\nadd_executable(shop shop.cpp)\n'
+    printf 'cmake_minimum_required(VERSION 4.4)\nproject(shop LANGUAGES CXX)\nadd_executable(shop shop.cpp)\n'
     sed -n '/^find_package(lockstep/,/^target_link/p' "$source/examples/prkdb/README.md"
   } >"$project/CMakeLists.txt"
   local configure=(cmake -S "$project" -B "$project/build" -DCMAKE_PREFIX_PATH="$work/moved"

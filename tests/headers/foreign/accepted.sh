@@ -7,7 +7,7 @@ set -euo pipefail
 source "$(dirname "$0")/../common.sh"
 
 boost=$("$here/../support/boost_headers.sh")
-use_compiler "$@" -std=c++20 -isystem "$boost" -isystem "$include"
+use_compiler "$@" -std=c++20 -isystem "$boost" -isystem "$include" -Wno-cpp # Abseil 20220623 includes <ciso646>
 said=$("${compile[@]}" "$(dirname "$0")/accepted.cpp" -o "$scratch/accepted" -lgtest -lgtest_main 2>&1) || fail "$said"
 "$scratch/accepted"
 [ "$(grep -c 'warning: .*is not encoded' <<<"$said")" = 3 ] || fail "not three warnings: $said"

@@ -13,4 +13,4 @@ protoc --cpp_out="$scratch" --python_out="$scratch" catalog.proto
 "${compile[@]}" -w -c "$scratch/catalog.pb.cc" -o "$scratch/messages.o"
 "${compile[@]}" catalog.cpp "$scratch/messages.o" -lprotobuf -o "$scratch/catalog"
 CATALOG_BIN=$scratch PYTHONPATH=$scratch:$root/clients/python:$root/tests/operations \
-  /usr/bin/python3 -B "$here/foreign/test_protobuf.py"
+  python3 -B "$here/foreign/test_protobuf.py"

@@ -1,5 +1,5 @@
 # A project that uses lockstep, in one of the ways that LOCKSTEP_VIA names. common.sh adds the README's programs to it.
-cmake_minimum_required(VERSION 3.24)
+cmake_minimum_required(VERSION 3.24...4.4)  # Debian's CMake also builds it, against the package
 project(consumer LANGUAGES CXX)
 
 # The headers' own warnings are none of this project's. The pkg-config check does the same at -O2.

@@ -1,5 +1,5 @@
 # A program, two shared libraries and plugins, each with its own copy of lockstep. See ../shared_libraries.sh.
-cmake_minimum_required(VERSION 3.24)
+cmake_minimum_required(VERSION 4.4)
 project(shared LANGUAGES CXX)
 
 # Before the settings below: users set the visibility of their own targets, not of lockstep's.

@@ -1,5 +1,5 @@
 # The template and the example of each block, as one user's project. build.sh builds it for macOS.
-cmake_minimum_required(VERSION 3.24)
+cmake_minimum_required(VERSION 4.4)
 project(lockstep_on_macos LANGUAGES CXX)
 
 get_filename_component(checkout ../../.. ABSOLUTE)

@@ -1,5 +1,5 @@
 # A project that gets lockstep from a package manager. Each program runs as soon as it is linked.
-cmake_minimum_required(VERSION 3.24)
+cmake_minimum_required(VERSION 4.4)
 project(consumer LANGUAGES CXX)
 
 foreach(too_new IN ITEMS 0.999 999)
