@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 from typing import Any
 
-from docutils import nodes  # type: ignore
+from docutils import nodes
 from sphinx.search import js_index
 from sphinx.util.docutils import new_document
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import yaml  # type: ignore
+import yaml
 
 from container import Container, Machine, Mount, Spec
 from waiting import Failure, expect, wait_for

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import yaml  # type: ignore
+import yaml
 from container import Container, Machine, Mount, Spec
 from waiting import Failure, NotYet, expect, wait_for
 

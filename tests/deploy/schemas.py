@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import yaml  # type: ignore
+import yaml
 from jsonschema import Draft202012Validator, validators
 from referencing import Registry, Resource
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from . import caller
 from .admission import BEHIND_OTHERS
-from .calls import Job, T
+from .calls import Job
 from .client import NO_VALUE, BaseClient
 from .errors import Overloaded
 from .invocation import Reading
@@ -71,7 +71,7 @@ class AsyncClient(BaseClient):
 
         return await self._run(method, perform, invocation.deadline)
 
-    async def _run(self, method: int, work: Callable[[], T], deadline: float) -> T:
+    async def _run[T](self, method: int, work: Callable[[], T], deadline: float) -> T:
         job = Job(work)
         try:
             self._parts().workers[method].submit(job)

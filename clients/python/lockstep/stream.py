@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from selectors import EVENT_READ, EVENT_WRITE
 from typing import Any
 
-from .calls import CHECK_SECONDS, T, check_cancellation
+from .calls import CHECK_SECONDS, check_cancellation
 from .tls import current_context
 
 Endpoint = tuple[int, Any]  # a family, and an address of it
@@ -125,7 +125,7 @@ class Stream:
         self.close()
         self._socket, self.endpoint, self._open = ready, endpoint, {ready: endpoint}
 
-    def _perform(self, operation: Callable[[], T], event: int, wait: float) -> T | None:
+    def _perform[T](self, operation: Callable[[], T], event: int, wait: float) -> T | None:
         until = time.monotonic() + wait
         while True:
             try:
