@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# A new user's first hour on a minimal Debian, with that system's compilers and libraries. Needs root and Debian's mirror.
+# A new user's first hour on a minimal Debian, with that system's clang and libraries. Needs root, Debian's mirror, and
+# micromamba, which brings the g++, CMake and Python that lockstep requires from conda-forge.
 #
 #   fresh_debian.sh SUITE [PART...]    SUITE is bookworm (12) or trixie (13)
 #
@@ -18,6 +19,7 @@ shift
 for part in "$@"; do [[ $part =~ ^(readme|tutorial)$ ]] || fail "$usage"; done
 [ "$(id -u)" = 0 ] || fail "only root can make a system's root"
 command -v mmdebstrap >/dev/null || fail "mmdebstrap is missing: ./dev deps installs it"
+command -v micromamba >/dev/null || fail "micromamba is missing"
 
 # Mounts and processes end with these namespaces.
 isolated=(env -u TMPDIR unshare --mount --pid --fork --kill-child --mount-proc)
@@ -41,10 +43,23 @@ as_reader() { # COMMAND
     sh "$root" "$kept/cache" "$home" "$1" </dev/null
 }
 
+# As a reader would have them in PATH. conda-forge's g++ would otherwise not look at Debian's libraries.
+install_tools() {
+  local compiler
+  micromamba create --quiet --yes --override-channels --channel conda-forge --prefix "$root/opt/tools" \
+    --relocate-prefix /opt/tools gxx=16 cmake=4.4 python=3.15
+  ln -s /opt/tools/bin/{cmake,ctest,python3} "$root/usr/local/bin"
+  for compiler in g++ c++; do
+    printf '#!/bin/sh\nexec /opt/tools/bin/g++ --sysroot=/ -Wl,-rpath,/opt/tools/lib "$@"\n' >"$root/usr/local/bin/$compiler"
+    chmod +x "$root/usr/local/bin/$compiler"
+  done
+}
+
 new_system() {
   rm -rf --one-file-system "$root"
   mkdir "$root"
   tar -C "$root" -xf "$scratch/system.tar"
+  install_tools
   chroot "$root" useradd --create-home reader
   echo 'reader ALL=(ALL) NOPASSWD: ALL' >"$root/etc/sudoers.d/reader"
   echo 'APT::Get::Assume-Yes "true";' >"$root/etc/apt/apt.conf.d/reader" # the reader's answer
@@ -69,11 +84,11 @@ part_readme() {
 }
 
 part_tutorial() {
-  as_reader 'sudo apt-get update -qq; sudo apt-get install -qq --no-install-recommends python3 >/dev/null' # for the test
+  as_reader 'sudo apt-get update -qq'
   as_reader 'python3 -B lockstep/tests/docs/follow_tutorial.py'
 }
 
-"${isolated[@]}" mmdebstrap --quiet --variant=minbase --include=git,sudo --dpkgopt=force-unsafe-io "$suite" \
+"${isolated[@]}" mmdebstrap --quiet --variant=minbase --include=git,sudo,libc6-dev,binutils --dpkgopt=force-unsafe-io "$suite" \
   "$scratch/system.tar"
 for part in "$@"; do
   new_system
