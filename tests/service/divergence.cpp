@@ -199,6 +199,25 @@ TEST_P(service_divergence, restarts_and_snapshots_cause_no_alarm) {
   EXPECT_TRUE(reports.empty());
 }
 
+// It has the only copy of the last writes, and a verdict would have its operator delete them.
+TEST_P(raft_service_divergence, a_majority_on_older_copies_does_not_outvote_the_member_with_the_good_one) {
+  start<counting<1>>();
+  sim::disk older[] = {group.member(1).storage.process_crash(), group.member(2).storage.process_crash()};
+  add_for(1s, false);
+  run.in().run_for(3s);
+  for (const node_id id : {1U, 2U, 3U}) group.member(id).crash();
+  for (const node_id id : {1U, 2U}) group.member(id).storage = std::move(older[id - 1]);
+  start<counting<1>>({1, 2});
+  auto client = client_of<counting<1>>(at(1));
+  get(client.apply(pad{"x"}));
+  start<counting<1>>({3});
+  for (int each = 0; each < 8; ++each) {  // one of these has the index of member 3's last record
+    run.in().run_for(12s);
+    get(client.apply(pad{"x"}));
+  }
+  EXPECT_THAT(stops, testing::IsEmpty());
+}
+
 TEST_P(raft_service_divergence, any_state_machine_is_compared) {
   for (const node_id id : {1U, 2U, 3U}) {
     start_plain(id, [&, id](sim::env& on) { return propose_forever<0>(on, group.cluster(), id, id == 2 ? "b" : "a"); });

@@ -68,6 +68,21 @@ TEST(member_reports, keep_their_released_letters) {
   for (int level = 0; level <= ample_room_level; ++level) EXPECT_EQ(level_of(room_at_level(level, false, 4096)), level);
 }
 
+TEST(member_reports, name_the_record_of_each_checkpoint_unless_the_sender_is_older) {
+  member_facts own;
+  own.room = room_at_level(ample_room_level, false, 4096);
+  own.checkpoints.resize(2);
+  own.checkpoints[0].last = {1, 2, 3};
+  own.checkpoints[1].last = {4, 5, 6};
+  member_report sent = report_of(own, {});
+  EXPECT_EQ(sent.more, " 0 0 0 0 1 3 4 6");
+  EXPECT_EQ(facts_in(sent, 4096).checkpoints.at(1).last, own.checkpoints[1].last);
+  for (const char* const older : {"", "rp", "rp 7 8 9 10"}) {
+    sent.more = older;
+    EXPECT_EQ(facts_in(sent, 4096).checkpoints.at(1).last, (position{0, 5, 0})) << older;
+  }
+}
+
 TEST(peer_facts_table, a_row_ends_with_its_connection_and_ignores_overtaken_facts) {
   peer_facts table;
   member_facts theirs;

@@ -4,8 +4,8 @@
 // and usually one of its whole state. The log's own times decide where a period ends, so all members choose the same
 // record without a message or a record for it. An idle group ends its period by the clock, at its last record.
 //
-// A member's newest checkpoints are among its facts. Outside Raft two members may have different records at one index,
-// so only checkpoints at the same position are compared.
+// A member's newest checkpoints are among its facts. Two members may have different records at one index, under Raft
+// if a majority runs on older copies of its directories. So only checkpoints at the same position are compared.
 #pragma once
 
 #include "lockstep/base/ids.hpp"

@@ -21,7 +21,7 @@ struct member_report {
   std::string announcement;
   std::uint64_t wants_states_until = 0;
   std::vector<reported_checkpoint> checkpoints;
-  std::string more;  ///< the traits; the room's letters; then a clock_reading's numbers, each after a space
+  std::string more;  ///< the traits; the room's letters; a clock_reading; the epoch and chain of each checkpoint
 };
 
 /// A report gives a disk's slack, with what a snapshot would free, in halves of its margin.

@@ -30,21 +30,22 @@ LOCKSTEP_DECL member_report report_of(const member_facts& own, const clock_readi
   }
   if (const int level = level_of(own.room); level != ample_room_level) made.more += static_cast<char>('A' + level);
   if (own.room.freeable != 0) made.more += makes_room_letter;
-  for (const std::uint64_t each : {clock.last.epoch, clock.last.index, clock.last.chain, clock.time_ns}) {
-    if (clock.time_ns != 0) made.more.append(" ").append(std::to_string(each));
-  }
+  const auto put = [&made](std::initializer_list<std::uint64_t> numbers) {
+    for (const std::uint64_t each : numbers) made.more.append(" ").append(std::to_string(each));
+  };
+  if (clock.time_ns == 0 && own.checkpoints.empty()) return made;
+  put({clock.last.epoch, clock.last.index, clock.last.chain, clock.time_ns});
+  for (const checkpoint& each : own.checkpoints) put({each.last.epoch, each.last.chain});
   return made;
 }
 
-inline clock_reading clock_in(const std::string& text) {
-  clock_reading clock;
-  std::size_t begin = 0;
-  for (std::uint64_t* const each : {&clock.last.epoch, &clock.last.index, &clock.last.chain, &clock.time_ns}) {
-    begin = text.find(' ', begin);
-    if (begin++ == std::string::npos) return {};
-    if (std::from_chars(text.data() + begin, text.data() + text.size(), *each).ec != std::errc()) return {};
-  }
-  return clock;
+/// Removes the next number from `text`, with what precedes its space. @return 0 if there is none.
+inline std::uint64_t take_number(std::string_view& text) {
+  const std::size_t space = text.find(' ');
+  text.remove_prefix(space == std::string_view::npos ? text.size() : space + 1);
+  std::uint64_t number = 0;
+  (void)std::from_chars(text.data(), text.data() + text.size(), number);
+  return number;
 }
 
 LOCKSTEP_DECL member_facts facts_in(const member_report& report, std::int64_t margin) {
@@ -52,9 +53,10 @@ LOCKSTEP_DECL member_facts facts_in(const member_report& report, std::int64_t ma
   found.serial = report.serial;
   found.announcement = report.announcement;
   found.wants_states_until = report.wants_states_until;
+  std::string_view numbers = report.more;
+  found.clock = {{take_number(numbers), take_number(numbers), take_number(numbers)}, take_number(numbers)};
   for (const reported_checkpoint& each : report.checkpoints) {
-    position last;
-    last.index = each.last;
+    const position last{take_number(numbers), each.last, take_number(numbers)};
     found.checkpoints.push_back({each.first, last, each.period, each.format, each.results, each.state});
   }
   int level = ample_room_level;
@@ -69,7 +71,6 @@ LOCKSTEP_DECL member_facts facts_in(const member_report& report, std::int64_t ma
     }
   }
   found.room = room_at_level(level, is_making_more, margin);
-  found.clock = clock_in(report.more);
   return found;
 }
 

@@ -21,7 +21,7 @@ namespace lockstep::replicated::detail {
 /// See state/detail/divergence.hpp.
 struct checkpoint {
   index_t first = 0;  ///< `results` covers the records from here; 0: none
-  position last;      ///< the last record that was applied. Of a Raft peer, only its index is known
+  position last;      ///< the last record that was applied. An older Raft peer tells only its index
   std::uint64_t period = 0;
   std::uint64_t format = 0;  ///< hashes of different formats are not compared
   std::uint64_t results = 0;
