@@ -206,11 +206,13 @@ TEST_P(raft_service_divergence, a_majority_on_older_copies_does_not_outvote_the_
   add_for(1s, false);
   run.in().run_for(3s);
   for (const node_id id : {1U, 2U, 3U}) group.member(id).crash();
-  for (const node_id id : {1U, 2U}) group.member(id).storage = std::move(older[id - 1]);
-  start<counting<1>>({1, 2});
+  for (const node_id id : {1U, 2U}) {
+    group.member(id).storage = std::move(older[id - 1]);
+    group.member(id).start();
+  }
   auto client = client_of<counting<1>>(at(1));
   get(client.apply(pad{"x"}));
-  start<counting<1>>({3});
+  group.member(3).start();
   for (int each = 0; each < 8; ++each) {  // one of these has the index of member 3's last record
     run.in().run_for(12s);
     get(client.apply(pad{"x"}));
