@@ -5,6 +5,9 @@ set(CMAKE_RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/bin")
 set(CMAKE_CXX_STANDARD 23)  # the installed headers keep to C++20: tests/headers and the template compile them as that
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
+if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 15)
+  set(CMAKE_CXX_STANDARD 20)  # as C++23, it takes std::is_constant_evaluated() for true at run time
+endif()
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 
 # ccache, unless the user chose a launcher. Checkouts share its results as long as no source, generated file or macro

@@ -68,8 +68,8 @@ has output 'cmake 3.31.6, and lockstep needs 4.4'
 lacks calls install
 GCC=14.2.0 dev 1 programs
 has output 'g++ 14.2.0, and lockstep needs 16'
-PYTHON=3.9.2 dev 1 programs
-has output 'python3 3.9.2, and lockstep needs 3.15'
+PYTHON=3.9.2 dev 1 docs
+has output 'python 3.9.2, and lockstep needs 3.15'
 if [ ! -f /usr/local/include/asio.hpp ]; then
   ASIO=1:1.18.1-1 dev 1 programs
   has output 'libasio-dev 1.18.1, and lockstep needs 1.22.1'

@@ -25,12 +25,14 @@ lockstep_add_header_test(protobuf foreign/protobuf.sh clang++)
 set_tests_properties(headers.protobuf PROPERTIES LABELS package ENVIRONMENT "LOCKSTEP_BIN=${PROJECT_BINARY_DIR}/bin")
 
 # Instantiating the blocks doubles the time, so each pair of compiler and library does it in one standard at least.
-# For g++ and for clang 14 with libstdc++, the release and the sanitizer builds of the tests do it.
+# For g++ and for clang 22, the release and the sanitizer builds of the tests do it.
 lockstep_add_platform(g++ libstdc++ c++20 link)
 lockstep_add_platform(g++ libstdc++ c++23 parse)
 lockstep_add_platform(g++-12 libstdc++ c++20 real)
 lockstep_add_platform(g++-12 libstdc++ c++23 parse)
-lockstep_add_platform(clang++-14 libstdc++ c++20 link)
+lockstep_add_platform(clang++-22 libstdc++ c++20 link)
+lockstep_add_platform(clang++-22 libstdc++ c++23 parse)
+lockstep_add_platform(clang++-14 libstdc++ c++20 real)
 lockstep_add_platform(clang++-14 libstdc++ c++23 parse)
 lockstep_add_platform(clang++-14 libc++ c++20 real)
 lockstep_add_platform(clang++-14 libc++ c++23 parse)
