@@ -30,8 +30,7 @@ struct suspending {
   awaitable<void> upgraded(unsigned, const raft::context&);
   static suspending migrate(right);
 };
-auto more = raft::detail::near_misses<suspending>();
-auto some = raft::detail::near_misses<wrong>();
+auto some = raft::detail::near_misses<STATE>();
 auto none = raft::detail::near_misses<right>();
 #ifdef REQUIRED
 using without_context = raft::detail::applied_answer<wrong, int>;
@@ -42,11 +41,17 @@ END
 
 expect() { grep -q "$1" <<<"$output" || fail "no \"$1\" in: $output"; }
 
-output=$("${compile[@]}" "$scratch/states.cpp" 2>&1) || fail "a near miss does not compile: $output"
-for name in session_ended on_deadline stored commit upgraded migrate; do expect "warning: .*$name() is never called: it needs"; done
-[ "$(grep -c 'warning: ' <<<"$output")" = 8 ] || fail "other warnings: $output"
+# One state for each unit: g++ 16 warns of a name only for the first state that misses it.
+expect_warnings() { # STATE NAME...
+  output=$("${compile[@]}" "-DSTATE=$1" "$scratch/states.cpp" 2>&1) || fail "a near miss does not compile: $output"
+  shift
+  for name in "$@"; do expect "warning: .*$name() is never called: it needs"; done
+  [ "$(grep -c 'warning: ' <<<"$output")" = $# ] || fail "other warnings: $output"
+}
+expect_warnings wrong session_ended on_deadline stored commit
+expect_warnings suspending session_ended on_deadline upgraded migrate
 
-output=$("${compile[@]}" -DREQUIRED "$scratch/states.cpp" 2>&1) && fail "a wrong apply() compiles"
+output=$("${compile[@]}" -DSTATE=wrong -DREQUIRED "$scratch/states.cpp" 2>&1) && fail "a wrong apply() compiles"
 expect 'error: .*needs a public .Answer apply('
 expect 'error: .*needs a public .Answer read('
 expect 'error: .*apply() cannot be a coroutine'
