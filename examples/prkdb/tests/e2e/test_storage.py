@@ -182,9 +182,15 @@ class Storage(Test):
             ballast = Path(f"/proc/{follower.process.pid}/root{follower.data}/ballast")
             self.assertRaises(OSError, ballast.write_bytes, bytes(100 << 20))
             os.truncate(ballast, ballast.stat().st_size - 200_000)
-            *_, last = [
-                leader.put(f"{kind}-{key}", padding=random.Random(key).randbytes(20_000).hex()) for key in range(100)
-            ]
+            for key in range(2000):
+                last = leader.put(f"{kind}-{key}", padding=random.Random(key).randbytes(20_000).hex())
+                if key < 99:
+                    continue
+                if "No space left" in (follower.status()["error"] or ""):
+                    break
+                # A snapshot or a flush that was under way has made room since.
+                with self.assertRaises(OSError), ballast.open("ab") as more:
+                    more.write(bytes(100 << 20))
             follower.complains("No space left")
             self.assertGreater(follower.metric("sync_errors_total", "apply_failed"), 0)
             ballast.unlink()
