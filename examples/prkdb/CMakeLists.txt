@@ -16,7 +16,7 @@ endforeach()
 add_library(prkdb_core STATIC ${core_sources})
 target_link_libraries(prkdb_core PUBLIC lockstep_examples_common lockstep_compiled lockstep_http
                                  PRIVATE absl::btree "${ROCKSDB_LIBRARY}" "${ZSTD_LIBRARY}")
-target_compile_options(prkdb_core PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-cpp>)  # Abseil 20220623 includes <ciso646>
+target_compile_options(prkdb_core PRIVATE -Wno-cpp)  # Abseil 20220623 includes <ciso646>
 get_directory_property(asio_settings COMPILE_DEFINITIONS)  # another project's files must agree on them
 target_compile_definitions(prkdb_core INTERFACE ${asio_settings})
 lockstep_join_files(prkdb_core)
