@@ -1,4 +1,4 @@
-# lockstep requires CMake 4.4. The lower bound is for the Debian packages and the images, which Debian's own CMake builds.
+# lockstep requires CMake 4.4. The lower bound is for the Debian packages and the images, which Debian's CMake builds.
 cmake_minimum_required(VERSION 3.24...4.4)
 
 project(
