@@ -21,6 +21,7 @@
 #include "lockstep/base/detail/aggregate_fields.hpp"
 #include "lockstep/base/detail/container_traits.hpp"
 #include "lockstep/base/detail/lost_settings.hpp"
+#include "lockstep/base/detail/trailing.hpp"
 #include "lockstep/base/fields.hpp"
 
 #include <algorithm>
@@ -245,6 +246,8 @@ class value_writer {
       write(value.count());
     } else if constexpr (value_time_point<T>) {
       write(value.time_since_epoch());
+    } else if constexpr (is_trailing<T>) {
+      if (value) write(*value);
     } else if constexpr (is_optional<T>::value) {
       write(value.has_value());
       if (value) write(*value);
@@ -358,6 +361,8 @@ class value_reader {
       typename T::duration since{};
       read(since);
       value = T(since);
+    } else if constexpr (is_trailing<T>) {
+      read(value.emplace());
     } else if constexpr (is_optional<T>::value) {
       bool is_there = false;
       read(is_there);
