@@ -60,6 +60,9 @@ enum class message : std::uint8_t {
   copy = 33,  ///< the request's position, followed by the intact records that continue it, if any
 };
 
+/// Frames of this kind and above belong to the protocol that runs catch-up; see source_options::on_other_frame.
+inline constexpr std::uint8_t first_other_kind = 64;
+
 /// The frame id of subscribe and accepted if their sender answers copy_request. Earlier releases send 0.
 inline constexpr std::uint64_t supplies_id = 1;
 /// The frame id of copy if its sender is a complete source that has the request's position, or has compacted it.

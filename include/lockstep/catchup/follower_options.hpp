@@ -94,6 +94,11 @@ class follower_events {
   virtual void snapshot_advanced() {}
   /// The snapshot is complete: make it durable before returning. The log is then reset to its position.
   virtual awaitable<void> snapshot_end() { co_return; }
+  /// Gets the source's frames from catchup::first_other_kind on. @return false: the frame is malformed.
+  virtual bool other_frame(std::uint8_t kind, bytes_view payload) {
+    (void)kind, (void)payload;
+    return false;
+  }
 };
 
 /// The result of basic_follower::state().

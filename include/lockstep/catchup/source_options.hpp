@@ -32,6 +32,10 @@ struct source_options {
   std::function<bool()> is_complete;
   /// pull: whether writers wait for the followers. An empty fetch then waits for a heartbeat interval. Empty: never.
   std::function<bool()> awaits_acks;
+  /// If set, it decides in place of `ship`. Its answer may become false only while all records are durable.
+  std::function<bool()> ships_staged;
+  /// Gets the follower's frames from catchup::first_other_kind on. Empty: they are malformed.
+  std::function<void(std::uint8_t kind, bytes_view payload)> on_other_frame;
 };
 
 /// The bytes of a snapshot that replaces all records up to `upto`.

@@ -21,6 +21,8 @@ class basic_cursor {
 
   /// The index that the next batch begins with.
   [[nodiscard]] index_t next_index() const noexcept { return place_.next; }
+  /// Chooses which records the next batches may have.
+  void see(visibility seen) noexcept { seen_ = seen; }
 
   /// Returns the next records. Waits until there is at least one.
   /// @param max_bytes  limits the encoded size, except for the first record.

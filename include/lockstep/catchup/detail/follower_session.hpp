@@ -154,7 +154,9 @@ class follower_session {
         case catchup::message::copy_request: on_copy_request(frame.payload); break;
         case catchup::message::copy: pass_copy(copy_, frame.payload); break;
         case catchup::message::failed: throw_source_error(frame.payload);
-        default: throw system_error(errc::malformed, "catch-up message " + std::to_string(frame.kind));
+        default:
+          if (frame.kind < catchup::first_other_kind || !events_.other_frame(frame.kind, frame.payload))
+            throw system_error(errc::malformed, "catch-up message " + std::to_string(frame.kind));
       }
     }
   }

@@ -84,8 +84,12 @@ class source_session {
 
   // --- the log, as followers may see it
 
+  [[nodiscard]] visibility shipped() const {
+    if (!options_.ships_staged) return options_.ship;
+    return options_.ships_staged() ? visibility::staged : visibility::durable;
+  }
   [[nodiscard]] const position& shippable() const {
-    return options_.ship == visibility::durable ? log_.acked() : log_.last();
+    return shipped() == visibility::durable ? log_.acked() : log_.last();
   }
   [[nodiscard]] std::optional<position> shippable_at(index_t index) const {
     if (index < log_.base().index || index > shippable().index) return std::nullopt;
@@ -136,7 +140,10 @@ class source_session {
         case catchup::message::probe_reply: co_await on_probe_reply(frame.payload); break;
         case catchup::message::copy_request: on_copy_request(frame.payload); break;
         case catchup::message::copy: pass_copy(copy_, frame.payload); break;
-        default: throw system_error(errc::malformed, "catch-up message " + std::to_string(frame.kind));
+        default:
+          if (frame.kind < catchup::first_other_kind || !options_.on_other_frame)
+            throw system_error(errc::malformed, "catch-up message " + std::to_string(frame.kind));
+          options_.on_other_frame(frame.kind, frame.payload);
       }
     }
   }
@@ -205,7 +212,7 @@ class source_session {
       case catchup::answer::accept: {
         note_acked(subscription_.have);
         snapshots_.on_progress({});
-        reader_.emplace(log_, subscription_.have.index + 1, options_.ship);
+        reader_.emplace(log_, subscription_.have.index + 1);
         rewinds_ = log_.rewinds();
         catchup::position_message accepted;
         accepted.position = subscription_.have;
@@ -327,7 +334,7 @@ class source_session {
       const record_batch batch = next_batch();
       if (phase_ != phase::shipping) continue;  // the follower's next record was compacted
       if (batch.empty()) {
-        const error_code ec = co_await log_.readable(reader_->next_index(), options_.ship);
+        const error_code ec = co_await log_.readable(reader_->next_index(), shipped());
         if (ec) throw system_error(ec, log_.directory());
         continue;
       }
@@ -362,6 +369,7 @@ class source_session {
   // Never suspends, so that a heartbeat that is sent right afterwards covers the batch.
   record_batch next_batch() {
     reading_ = reader_->next_index();
+    reader_->see(shipped());
     try {
       if (rewinds_ != log_.rewinds()) check_rewind();
       const std::size_t limit = frame_limit();
