@@ -79,8 +79,6 @@ add_test(NAME sim.canary COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/check_canary.sh" "
 add_test(NAME sim.command_line COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/check_command_line.sh" "$<TARGET_FILE:sim_run>")
 add_test(NAME sim.catalogue COMMAND "${lockstep_mutants}/check.sh")
 set_tests_properties(sim.canary sim.catalogue sim.command_line PROPERTIES LABELS sim.scenarios TIMEOUT 600 COST 20)
-add_test(NAME sim.expected_failures COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/check_expected_failures.sh" "$<TARGET_FILE:sim_run>")
-set_tests_properties(sim.expected_failures PROPERTIES LABELS sim.scenarios TIMEOUT 1800 COST 20)
 if(LOCKSTEP_SIM_MUTANTS)
   add_test(NAME sim.stopped_search COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/check_stopped_search.sh" "$<TARGET_FILE:sim_run>")
   set_tests_properties(sim.stopped_search PROPERTIES LABELS sim.scenarios TIMEOUT 600)

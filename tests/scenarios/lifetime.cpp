@@ -40,7 +40,6 @@ struct procedure {
   begins when;
   bool (*is_possible)(site&);
   std::size_t weight = 1;
-  open_fault provokes = open_fault::none;  ///< the seeds that look for it draw this procedure most
 };
 
 bool always(site&) { return true; }
@@ -67,7 +66,9 @@ bool can_copy(site& in) {
   return in.kind == engine::shipping ? has_two_voters(in) : has_three_voters(in) && in.deciders() > 1;
 }
 bool has_guarantees(site& in) { return has_three_voters(in) && !in.acknowledges_alone() && in.wanted.majority_gate; }
-bool can_edit_list(site& in) { return in.kind == engine::sequencer || has_room(in); }
+bool can_edit_list(site& in) {
+  return in.kind == engine::sequencer || has_room(in) || in.member_ids.size() > in.wanted.min_followers + 1;
+}
 bool can_differ(site& in) { return in.kind == engine::shipping ? has_two_voters(in) : has_guarantees(in); }
 
 void suffer_faults(site& in) { life::suffer_faults(in, {}); }
@@ -75,7 +76,6 @@ void leave_behind(site& in) { life::hold_back(in, 2s + up_to(in.random, 20s)); }
 
 std::vector<procedure> procedures() {
   using enum begins;
-  using enum open_fault;
   return {
       {"faults", suffer_faults, each_engine, at_any_time, always, 2},
       {"laggards", leave_behind, each_engine, at_any_time, has_two_voters, 2},
@@ -93,7 +93,7 @@ std::vector<procedure> procedures() {
       {"remove old code", remove_old_code, each_engine, when_healthy, can_forget, 2},
       {"old build", start_old_build, each_engine, with_margin, was_upgraded, 2},
       {"snapshots", take_snapshots, each_engine, at_any_time, always},
-      {"older copy", start_older_copy, each_engine, when_healthy, can_copy, 1, hasty_lost_disk},
+      {"older copy", start_older_copy, each_engine, when_healthy, can_copy, 2},
       {"foreign disk", swap_disks, each_engine, when_healthy, has_two_members},
       {"stalled disk", stall_disk, each_engine, when_healthy, can_stall},
       {"certificate", expire_certificate, each_engine, when_healthy, has_certificates},
@@ -126,13 +126,13 @@ std::vector<procedure> procedures() {
       {"damage", damage_while_running, fixed, when_healthy, can_copy, 2},
       {"move all", move_fixed_members, fixed, when_healthy, always},
       {"restore all", restore_all_copies, fixed, when_healthy, always},
-      {"edit options", edit_rule, fixed, at_any_time, always, 1, running_edit_of_rule},
-      {"edit list", edit_list, fixed, at_any_time, can_edit_list, 1, running_edit_of_list},
+      {"edit options", edit_rule, fixed, at_any_time, always, 3},
+      {"edit list", edit_list, fixed, at_any_time, can_edit_list, 2},
       {"other options", start_with_other_rule, fixed, when_healthy, can_differ, 2},
       {"lost majority", lose_majority, sequencer_only, with_margin, has_guarantees, 2},
       {"older majority", roll_back_majority, sequencer_only, when_healthy, has_guarantees},
       {"isolated leader", isolate_leader, sequencer_only, when_healthy, has_three_voters},
-      {"hasty promotions", promote_hastily, shipping_only, at_any_time, has_two_voters, 4, repeated_promotion},
+      {"hasty promotions", promote_hastily, shipping_only, at_any_time, has_two_voters, 4},
       {"dead successor", lose_successor, shipping_only, with_margin, has_two_voters, 3},
   };
 }
@@ -217,16 +217,12 @@ void strike_again(site& in) {
 void live(site& in) {
   sim::random_stream random = in.run.random("life");
   std::vector<procedure> chosen;
-  std::vector<procedure> sought;
   for (const procedure& each : procedures()) {
     if ((each.engines & (1U << static_cast<unsigned>(in.kind))) == 0) continue;
     chosen.insert(chosen.end(), each.weight, each);
-    const bool is_sought = each.provokes == in.open || std::string_view(each.name) == "failover";
-    if (in.open != open_fault::none && is_sought) sought.insert(sought.end(), 4, each);
   }
   chosen = shuffled(random, chosen);
   chosen.resize(random.between(4, 12));
-  chosen.insert(chosen.end(), sought.begin(), sought.end());
   const double fault_chance = random.chance(0.3) ? 0 : random.unit();
   const double silence_chance = random.chance(0.4) ? 0 : random.unit();
   in.carelessness = 0.8 * random.unit();

@@ -42,6 +42,11 @@ awaitable<void> machine::run_member(sim::env& on) {
   const auto opened = co_await std::move(opening);
   const auto process = std::make_shared<life::running_service<Service>>(on, *opened);
   opened->while_leading([this, &on] { return lead(on); });
+  if constexpr (life::engine_of<typename Service::engine_options> == engine::shipping) {
+    read_claim_ = [&node = opened->untyped().node()] {
+      return last_claim{node.latest(), node.store().is_confirmed(), node.following().is_connected() || !node.counts()};
+    };
+  }
   past.has_old_watermark = false;
   up_since = host.in().elapsed();
   observer_.opened(*this);

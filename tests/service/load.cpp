@@ -141,10 +141,8 @@ TEST_P(overload, is_refused_and_leaves_the_useful_work_at_the_capacity) {
       given.pause = each_takes * 100 / percent;
       given.limit = 3s;
       const result seen = expect_calm(given);
-      // A leader with followers ships what it has synced, so the disks often take turns.
-      const int useful = GetParam() == engine::shipping && given.disk_mbit != 0 ? 60 : 90;
-      EXPECT_GT(seen.load.ok * each_takes, seen.load.last_end * useful / 100);
-      EXPECT_GT(seen.load.ok, 4 * useful);
+      EXPECT_GT(seen.load.ok * each_takes, seen.load.last_end * 90 / 100);
+      EXPECT_GT(seen.load.ok, 4 * 90);
       EXPECT_LT(seen.load.unknown * 100, given.calls);
       EXPECT_EQ(seen.load.not_leader, 0);
       EXPECT_EQ(seen.writer.failed() + seen.reader.failed(), 0);

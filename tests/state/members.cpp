@@ -150,22 +150,6 @@ TEST_F(ordered_member, starts_over_if_the_snapshot_that_it_is_writing_leaves_the
   EXPECT_THAT(events(1), HasSubstr("leave the order"));
 }
 
-struct shipping_member : replicated<by_shipping> {
-  static awaitable<std::string> or_refusal(awaitable<std::string> promotion) {
-    try {
-      co_return co_await std::move(promotion);
-    } catch (const shipping::error& why) {
-      co_return why.what();
-    }
-  }
-  std::string promote(node_id id, bool forces = false) {
-    return finish(id, or_refusal(at(id)->member->promote(forces)));
-  }
-  bool comes_to_say(node_id id, const std::string& text) {
-    return comes_true([&] { return at(id) && at(id)->member->not_ready().find(text) != std::string::npos; });
-  }
-};
-
 TEST_F(shipping_member, a_leader_that_answers_hands_over_without_a_loss_and_then_follows) {
   load = 5ms;
   start_all();
@@ -189,6 +173,10 @@ TEST_F(shipping_member, a_deposed_leader_saves_the_writes_that_only_it_has_and_r
   EXPECT_THAT(answer, HasSubstr("did not answer"));
   write_at(2, 2);
   EXPECT_EQ(promote(2), answer);
+  machine(2).crash();
+  start(2);
+  ASSERT_TRUE(comes_true([&] { return is_ready(2); }));
+  EXPECT_EQ(promote(2), answer) << "also after a restart";
   world.net().rejoin(machine(1));
   ASSERT_TRUE(comes_to_agree());
   EXPECT_EQ(at(1)->machine.all, (std::vector<std::uint64_t>{1, 2, 3, 5, 6}));
@@ -296,6 +284,12 @@ TEST_F(shipping_member, a_follower_keeps_its_data_if_its_leader_has_another_hist
   ASSERT_TRUE(comes_true([&] { return is_ready(3); }));
   start(2);
   world.run_for(5s);
+  EXPECT_THAT(events(1), HasSubstr("node 2 has another database, so this node stops"));
+  EXPECT_EQ(write_at(1).error, errc::not_leader);
+
+  (void)promote(1);  // the operator keeps the second database
+  world.run_for(5s);
+  EXPECT_TRUE(write_at(3).ok());
   EXPECT_THAT(events(2), HasSubstr("has another database"));
   EXPECT_FALSE(is_ready(2));
   EXPECT_EQ(at(2)->machine.all.size(), 3U);

@@ -83,4 +83,20 @@ struct replicated : testing::Test, group<Way> {
   }
 };
 
+struct shipping_member : replicated<by_shipping> {
+  static awaitable<std::string> or_refusal(awaitable<std::string> promotion) {
+    try {
+      co_return co_await std::move(promotion);
+    } catch (const shipping::error& why) {
+      co_return why.what();
+    }
+  }
+  std::string promote(node_id id, bool forces = false) {
+    return finish(id, or_refusal(at(id)->member->promote(forces)));
+  }
+  bool comes_to_say(node_id id, const std::string& text) {
+    return comes_true([&] { return at(id) && at(id)->member->not_ready().find(text) != std::string::npos; });
+  }
+};
+
 }  // namespace lockstep::scenarios::state_group

@@ -9,7 +9,7 @@ namespace lockstep::prkdb {
 void member_change::check() const {
   if (what > kind::remove) throw error(fault::invalid, "the change is of a later version of PrkDB");
   check_name("name", name);
-  if (member_number(name) == 0)
+  if (what != kind::remove && member_number(name) == 0)
     throw error(fault::invalid, "name '" + name + "': expected a number above 0 at its end, as in node-4");
   if (what != kind::add) return;
   const std::vector<lockstep::address> all = addresses_in("address", address);

@@ -32,6 +32,8 @@ nlohmann::ordered_json node_status::state_json() const {
                               {"conflicts", counted.conflicts},
                               {"lost_writes", counted.lost_writes},
                               {"unapplied", unapplied},
+                              {"min_followers", min_followers},
+                              {"members", members},
                               {"followers", nlohmann::ordered_json::object()},
                               {"regions", nlohmann::ordered_json::object()}};
   for (const auto& [name, each] : followers)

@@ -86,6 +86,8 @@ struct node_status {
   std::map<std::string, std::uint64_t> applied;    ///< by collection, since the start
   std::map<std::string, std::uint64_t> unapplied;  ///< by collection that is not registered
   std::map<std::string, follower_progress> followers;
+  std::size_t min_followers = 0;     ///< outside a cluster
+  std::vector<std::string> members;  ///< outside a cluster: those that count for min_followers and for a promotion
   std::map<std::string, region_progress> regions;
   member_role in_cluster = member_role::none;
   std::size_t voters = 0;  ///< of its cluster, as far as it knows

@@ -102,9 +102,9 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
   std::uint64_t database() override { return shipping_.latest().database; }
   bool leads() override { return shipping_.leads(); }
   std::string leader_address() override { return shipping_.leader_address(); }
-  bool is_current() override { return true; }
+  bool is_current() override { return shipping_.is_current(); }
   awaitable<void> barrier() override {
-    co_await shipping_.comparison();
+    co_await translated(shipping_.become_current());
     node_.require_leader();
   }
 
@@ -147,18 +147,43 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
     return translated(shipping_.answer(asked, seen_at));
   }
 
+  member_list known_members() override {
+    std::map<std::string, member_entry> all;
+    for (const auto& [name, where] : shipping_.known_nodes()) all[name] = {name, where};
+    const replica_node& self = node_.config.self_node;
+    all[self.id] = {self.id, self.address};
+    for (const shipping::seat& each : shipping_.members()) {
+      all.try_emplace(each.name, member_entry{each.name, each.address});
+      all[each.name].votes = each.name != self.id || shipping_.counts();
+    }
+    const bool knows_leader = leads() || shipping_.following().is_connected();
+    member_list made;
+    for (auto& [name, each] : all) {
+      each.leads = knows_leader && name == shipping_.latest().leader;
+      made.members.push_back(std::move(each));
+    }
+    return made;
+  }
+  awaitable<void> retire(std::string name) override { return translated(shipping_.retire(std::move(name))); }
+
   void describe(node_status& into) override {
+    into.min_followers = shipping_.min_followers();
+    for (const shipping::seat& each : shipping_.members()) into.members.push_back(each.name);
     into.epoch = shipping_.latest().epoch;
     into.repairs = shipping_.repairs();
     into.fenced = shipping_.is_fenced();
     const auto note = [&](const std::string& id, bool is_connected, index_t acked) {
-      if (leads()) into.followers[id] = {is_connected, leaders().writes_between(acked, log().acked().index)};
+      if (leads()) into.followers[id] = {is_connected, shipping_.leaders().writes_between(acked, log().acked().index)};
     };
     for (const replica_node& each : node_.config.followers) note(each.id, false, 0);
+    for (const std::string& each : into.members) {
+      if (each != node_.config.self_node.id) note(each, false, 0);
+    }
     shipping_.followers().for_each(note);
     if (!leads() && !into.fenced) into.health.outbox_drift = shipping_.following().behind();
-    const bool has_too_few = shipping_.followers().count() < shipping_.min_followers();
+    const bool has_too_few = shipping_.followers().counting() < shipping_.min_followers();
     if (leads() && (has_too_few || shipping_.followers().are_silent())) into.health.error = shipping_.not_ready();
+    if (shipping_.following().is_connected() && !shipping_.counts()) into.health.error = shipping_.not_ready();
     if (const auto failed = shipping_.write_failure())
       into.health.error = std::string("cannot write: ") + failed->what();
     if (!shipping_.store().trouble().empty()) into.health.error = applying_.last_error;
@@ -208,6 +233,7 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
     write_value(to, own);
     return claim_record;
   }
+  [[nodiscard]] std::optional<record_kind> claim_kind() const override { return claim_record; }
   awaitable<void> snapshot(snapshot_writer& to) override { return node_.data.snapshot(to); }
   awaitable<void> restore(snapshot_reader& from, position /*upto*/) override {
     node_.data.clear();
@@ -218,7 +244,11 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
   void compacted(index_t first) override { node_.data.forget_rejections(first); }
   awaitable<void> give_up(index_t shared) override {
     node_.data.counted_after = shared;
-    if (shipping_.store().summarize().last_write.index > shared) co_await save_lost_writes(node_, shared);
+    shipping::basic_store<env>& files = shipping_.store();
+    if (files.last_kept().index > shared) co_await save_lost_writes(node_, shared);
+    if (files.last_write().index <= std::max(shared, at().index)) co_return;
+    const std::string saved = co_await files.save_records_after(std::max(shared, at().index));
+    node_.warn("the leader lacks the records after " + std::to_string(at().index) + "; they are saved in " + saved);
   }
   [[nodiscard]] shipping::lost_writes rule_for_lost_writes() const override {
     const auto merges = [this](const auto& each) {
@@ -279,7 +309,7 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
                     config.self_node.id + " holds partition " + config.partition.text() + ", not " + said.of.text());
       }
       co_await shipping_.admit(said.id, said.latest);
-      answer.leaders = leaders();
+      answer.leaders = shipping_.leaders();
     } catch (const std::runtime_error& why) {
       answer.refusal = why.what();
     }

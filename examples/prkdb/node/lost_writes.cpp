@@ -44,7 +44,7 @@ awaitable<void> send_lost_file(node& of, const std::string& name) {
 
 awaitable<void> save_lost_writes(node& of, index_t shared) {
   change_log& log = of.role->log();
-  const std::string name = "lost-" + write_token::of(log.last()).text();
+  const std::string name = "lost-" + write_token::of(of.data.at()).text();
   lost_files files(of.in, of.directory / name);
 
   // Writes that the log has dropped are found in the state, by their version.
@@ -59,7 +59,7 @@ awaitable<void> save_lost_writes(node& of, index_t shared) {
     has_more = got.has_more;
   }
   const changes_request records{.collection = {}, .limit = 1000, .with_history = true};
-  for (position after = log.position_at(std::max(shared, base)).value(); after != log.last();) {
+  for (position after = log.position_at(std::max(shared, base)).value(); after.index < of.data.at().index;) {
     page got = of.read_changes(records, after);
     co_await files.add(got.items, of.data);
     after = got.token.at(of.config.partition);

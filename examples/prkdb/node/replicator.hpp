@@ -1,6 +1,7 @@
 // replicator: orders a node's records and applies them to its state: as a leader with followers, or by Raft.
 #pragma once
 
+#include "prkdb/core/members.hpp"
 #include "prkdb/core/status.hpp"
 #include "prkdb/environment.hpp"
 #include "prkdb/node/protocol.hpp"
@@ -75,6 +76,10 @@ class replicator {
 
   /// Null outside a cluster.
   virtual membership* members() { return nullptr; }
+  /// Outside a cluster: this node and those that it knows. The ones that count have member_entry::votes.
+  virtual member_list known_members() { return {}; }
+  /// Outside a cluster: see shipping::basic_node::retire(). @throws error.
+  virtual awaitable<void> retire(std::string /*name*/) { co_return; }
 
   /// Fills in epoch, fenced, followers, a follower's drift, and the error of a node that cannot do its work.
   virtual void describe(node_status& into) = 0;

@@ -98,23 +98,28 @@ awaitable<void> answer_consult(node& self, bytes_view in, const rpc_request& cal
   write_value(out, own);
 }
 
-membership& cluster_of(node& self) {
-  membership* const found = self.running().members();
-  if (found != nullptr) return *found;
-  throw error(fault::invalid, self.config.self_node.id + " is not in a cluster; 'prkdb state' shows its followers");
-}
-
 awaitable<void> answer_members(node& self, bytes_view in, byte_buffer& out) {
   const auto asked = argument<members_request>(in);
-  const member_list found = co_await cluster_of(self).list(asked);
+  membership* const cluster = self.running().members();
+  // A client follows a referral only to a node that answers this question.
+  if (cluster == nullptr && !asked.latest)
+    throw error(fault::invalid, self.config.self_node.id + " is not in a cluster");
+  if (cluster == nullptr) co_return write_value(out, self.role->known_members());
+  const member_list found = co_await cluster->list(asked);
   write_value(out, found);
 }
 
 awaitable<void> answer_change_members(node& self, bytes_view in, byte_buffer& out) {
   const auto wanted = argument<member_change>(in);
-  membership& cluster = cluster_of(self);
-  co_await cluster.change(wanted);
-  write_value(out, cluster.known());
+  if (membership* const cluster = self.running().members()) {
+    co_await cluster->change(wanted);
+    co_return write_value(out, cluster->known());
+  }
+  wanted.check();
+  if (wanted.what != member_change::kind::remove)
+    throw error(fault::invalid, self.config.self_node.id + " is not in a cluster; a follower joins when it connects");
+  co_await self.role->retire(wanted.name);
+  write_value(out, self.role->known_members());
 }
 
 struct served_method {

@@ -72,7 +72,7 @@ void run_for_cluster(members_flags& flags, awaitable<void> (*work)(env&, const m
 void add_member_commands(program& to) {
   const char* const about_addresses = "Members to ask; they name the leader";
   const auto flags = std::make_shared<members_flags>();
-  CLI::App& members = to.add_command(to.root(), "members", "List a cluster's members, or change them.",
+  CLI::App& members = to.add_command(to.root(), "members", "List the members, or change them.",
                                      {{"names, addresses and roles", "prkdb members --endpoints localhost:8080"}},
                                      action_of([flags] { run_for_cluster(*flags, list_members); }));
   flags->add_to(members, about_addresses);
@@ -95,7 +95,7 @@ void add_member_commands(program& to) {
   add_change(
       member_change::kind::promote, "promote", "Make a learner a voter, once it has caught up.",
       {"wait up to five minutes for that", "prkdb members promote node-4 --timeout 5m --endpoints localhost:8080"});
-  add_change(member_change::kind::remove, "remove", "Remove a voter or a learner.",
+  add_change(member_change::kind::remove, "remove", "Remove a voter or a learner; or retire a stopped follower.",
              {"before it is stopped for good", "prkdb members remove node-4 --endpoints localhost:8080"});
 }
 

@@ -221,10 +221,11 @@ TEST_F(prkdb_following, a_follower_refuses_a_write_and_names_the_leader) {
 TEST_F(prkdb_following, a_write_can_wait_for_followers) {
   a.config.min_followers = 2;
   start_all();
-  a.put_orders(1, 1);
-  EXPECT_TRUE(b.get(1) && c.get(1));
+  const write_token written = a.put_orders(1, 1);
+  EXPECT_TRUE(b.get(1, after(written, 10ms)) && c.get(1, after(written, 10ms)));
   isolate(c);
   EXPECT_FAULT(a.put_orders(2, 2), outcome_unknown, "too few followers");
+  EXPECT_FALSE(a.get(2) || b.get(2)) << "it may still vanish";
   world.run_for(5s);
   EXPECT_FAULT(a.put_orders(3, 3), unavailable, "needs 2 followers");
   EXPECT_FALSE(a.get(3));

@@ -78,12 +78,14 @@ class growing_group {
     return true;
   }
 
-  // All other followers hear of the changes, so the successor cannot take a write before it does.
+  // A lowering without that follower could be forced, and it must not be promoted then.
   void change_without(site& absent) {
     absent.machine->crash();
     for (std::uint64_t left = random_.below(3); left != 0 && !spare_.empty(); --left) join();
     run_.in().run_for(10s);
-    if (members_.size() > 2 && random_.chance(0.5)) restart_leader_with(1 + random_.below(2));
+    const std::size_t counting = leader_->status().members.size();
+    const bool may_lower = counting > 3 || leader_->status().min_followers == 1;
+    if (counting > 2 && random_.chance(0.5)) restart_leader_with(may_lower ? 1 + random_.below(2) : 2);
     run_.in().run_for(15s);
     for (int writes = 0; writes < 3; ++writes) {
       if (random_.chance(0.4)) any_follower().machine->crash();

@@ -1,4 +1,4 @@
-// The roles and the members that nodes remember, and changes that a successor has missed.
+// The roles that nodes remember, and changes of the members that count.
 
 #include "kit/logging.hpp"
 #include "prkdb/tests/sites.hpp"
@@ -7,6 +7,9 @@
 
 namespace lockstep::prkdb {
 namespace {
+
+using ::testing::Contains;
+using ::testing::ElementsAre;
 
 struct prkdb_roles : simulated_test {
   prkdb_roles() {
@@ -214,111 +217,167 @@ TEST_F(prkdb_roles, a_successor_learns_that_min_followers_has_risen_while_it_was
   a.restart();
   ASSERT_TRUE(become_equal(a, b));
   a.put_orders(2, 2);
-  a.machine->crash();
   c.start();
+  ASSERT_TRUE(become_equal(a, c));
+  a.machine->crash();
   c.promote();
   b.machine->crash();
   ASSERT_TRUE(comes_true([&] { return !c.is_healthy(); }));
   EXPECT_FAULT(c.put_orders(3, 3), unavailable, "needs 1 followers");
 }
 
-// The follower b is down while the group changes, and lacks four acknowledged writes.
-struct prkdb_missed_change : prkdb_roles {
+TEST_F(prkdb_roles, a_follower_that_has_missed_the_first_min_followers_does_not_count) {
+  start_with_one_order();
+  c.machine->crash();
+  a.config.min_followers = 1;
+  a.restart();
+  ASSERT_TRUE(become_equal(a, b));
+  a.put_orders(2, 2);
+  a.machine->crash();
+  c.start();
+  EXPECT_FAULT(c.promote(), unavailable, "(it knows n1, n2)");
+  b.promote();
+  EXPECT_TRUE(c.get(1));
+}
+
+// A leader with min_followers = 1, and its follower b.
+struct prkdb_members : prkdb_roles {
   const std::shared_ptr<spdlog::logger> leaders_log = examples::component_logger("n1");
   const std::shared_ptr<spdlog::sinks::ringbuffer_sink_mt> lines =
       std::make_shared<spdlog::sinks::ringbuffer_sink_mt>(1000);
 
-  prkdb_missed_change() {
+  prkdb_members() {
     leaders_log->sinks().push_back(lines);
     leaders_log->set_level(spdlog::level::warn);
+    a.config.min_followers = 1;
   }
   void TearDown() override { leaders_log->sinks().pop_back(); }
-  void expect_one_warning() {
-    world.run_for(10s);
-    EXPECT_THAT(lines->last_formatted(), ::testing::Contains(HasSubstr("has missed a new")).Times(1));
-    EXPECT_THAT(lines->last_formatted(), ::testing::Contains(HasSubstr("n2:1 has missed a new")));
-  }
-  void miss_new_follower() {
-    a.config.min_followers = 1;
+
+  void start_pair() {
     a.start();
     b.start();
     ASSERT_TRUE(become_equal(a, b));
-    a.put_orders(1, 1);
-    b.machine->crash();
-    c.start();
-    ASSERT_TRUE(become_equal(a, c));
-    a.put_orders(2, 5);
+    ASSERT_TRUE(b.get(1, after(a.put_orders(1, 1))));
   }
-  void miss_higher_number() {
-    start_with_one_order();
-    b.machine->crash();
-    a.config.min_followers = 1;
-    a.restart();
-    ASSERT_TRUE(become_equal(a, c));
-    a.put_orders(2, 5);
+  static void retire(site& at, const std::string& name) {
+    client leader(at.live().in, at.config.self_node.address);
+    const member_change wanted{.what = member_change::kind::remove, .name = name, .address = {}};
+    (void)at.finish(leader.change_members(wanted));
   }
-  void promote_alone() {
-    a.machine->crash();
-    c.machine->crash();
-    b.start();
-    b.promote();
-  }
-  void promote_alone_and_meet(site& returning) {
-    promote_alone();
-    returning.start();
-    ASSERT_TRUE(become_equal(b, returning));
-    EXPECT_EQ(b.all().size(), 5u);
-    EXPECT_TRUE(returning.get(6, after(b.put_orders(6, 6))));
-    returning.machine->crash();
-    ASSERT_TRUE(comes_true([&] { return !b.is_healthy(); }));
-    EXPECT_FAULT(b.put_orders(7, 7), unavailable, "needs 1 followers");
+  void expect_warning_about(const std::string& name) {
+    EXPECT_THAT(lines->last_formatted(), Contains(HasSubstr("before they have followed again: " + name)).Times(1));
   }
 };
 
-TEST_F(prkdb_missed_change, the_leader_warns_when_a_follower_joins) {
-  miss_new_follower();
-  expect_one_warning();
+TEST_F(prkdb_members, a_follower_joins_a_running_group_and_no_write_fails) {
+  a.config.mode = b.config.mode = c.config.mode = delivery::push;
+  start_pair();
+  c.start();
+  for (std::uint64_t id = 2; a.status().members.size() < 3; ++id) a.put_orders(id, id);
+  ASSERT_TRUE(become_equal(a, c));
+  EXPECT_THAT(c.status().members, ElementsAre("n1", "n2", "n3"));
+  EXPECT_THAT(lines->last_formatted(), ::testing::IsEmpty());
 }
 
-TEST_F(prkdb_missed_change, the_leader_warns_when_the_number_rises) {
-  miss_higher_number();
-  expect_one_warning();
-}
-
-TEST_F(prkdb_missed_change, a_successor_fetches_from_a_follower_that_has_joined_while_it_was_down) {
-  miss_new_follower();
-  a.machine->pause();
+TEST_F(prkdb_members, a_new_follower_does_not_count_while_the_only_other_one_could_be_promoted_alone) {
+  start_pair();
+  b.machine->crash();
+  c.start();
+  world.run_for(10s);
+  EXPECT_FAULT(a.put_orders(2, 2), unavailable, "absent: n2");
+  EXPECT_THAT(c.status().health.error, Optional(HasSubstr("does not count yet")));
   b.start();
-  b.promote();
-  EXPECT_EQ(b.all().size(), 5u);
-  EXPECT_TRUE(c.get(6, after(b.put_orders(6, 6))));
-}
-
-TEST_F(prkdb_missed_change, a_successor_waits_for_the_call_of_a_distant_new_follower) {
-  miss_new_follower();
+  ASSERT_TRUE(become_equal(a, c));
+  b.machine->crash();
+  a.put_orders(2, 5);
   a.machine->crash();
-  world.net().delay(*c.machine, *b.machine, 600ms);
   b.start();
+  c.machine->crash();
+  EXPECT_FAULT(b.promote(), unavailable, "needs 2 members");
+  c.start();
   b.promote();
-  EXPECT_EQ(b.all().size(), 5u);
+  EXPECT_TRUE(b.get(5, latest()));
 }
 
-TEST_F(prkdb_missed_change, a_lone_successor_fetches_once_the_new_follower_returns) {
-  miss_new_follower();
-  promote_alone_and_meet(c);
+TEST_F(prkdb_members, a_dead_follower_of_a_pair_is_replaced_by_force) {
+  start_pair();
+  b.machine->crash();
+  world.run_for(1s);
+  EXPECT_FAULT(retire(a, "n2"), refused, "start another follower first");
+  c.start();
+  world.run_for(5s);
+  retire(a, "n2");
+  expect_warning_about("n2");
+  EXPECT_TRUE(c.get(2, after(a.put_orders(2, 2))));
+  EXPECT_THAT(a.status().members, ElementsAre("n1", "n3"));
 }
 
-TEST_F(prkdb_missed_change, a_lone_successor_fetches_once_the_old_leader_names_the_new_follower) {
-  miss_new_follower();
-  promote_alone_and_meet(a);
+TEST_F(prkdb_members, a_dead_follower_of_a_pair_is_replaced_by_one_with_its_id_at_another_address) {
+  start_pair();
+  b.machine->crash();
+  c.config.self_node.id = "n2";
+  c.start();
+  world.run_for(15s);
+  EXPECT_FAULT(a.put_orders(2, 2), unavailable, "absent: n2");
+  retire(a, "n2");
+  expect_warning_about("n2");
+  EXPECT_TRUE(c.get(2, after(a.put_orders(2, 2))));
+  a.machine->crash();
+  c.promote();
+  EXPECT_TRUE(c.get(2));
 }
 
-TEST_F(prkdb_missed_change, a_lone_successor_fetches_once_it_hears_of_the_higher_number) {
-  miss_higher_number();
-  promote_alone_and_meet(c);
+TEST_F(prkdb_members, a_retired_follower_holds_up_no_promotion_and_may_join_again) {
+  start_with_one_order();
+  EXPECT_FAULT(retire(a, "n3"), refused, "is connected");
+  EXPECT_FAULT(retire(a, "n9"), invalid, "not a member");
+  c.machine->crash();
+  world.run_for(1s);
+  retire(a, "n3");
+  EXPECT_THAT(lines->last_formatted(), ::testing::IsEmpty());
+  a.put_orders(2, 2);
+  a.machine->crash();
+  b.promote();
+  a.start();
+  c.start();
+  ASSERT_TRUE(become_equal(b, c));
+  EXPECT_THAT(b.status().members, ElementsAre("n1", "n2", "n3"));
+  EXPECT_TRUE(c.get(2));
 }
 
-TEST_F(prkdb_missed_change, a_lone_successor_fetches_once_it_hears_of_a_lower_number) {
+TEST_F(prkdb_members, a_follower_that_leaves_the_leaders_list_is_retired) {
+  a.config.followers = others(a);
+  start_with_one_order();
+  c.machine->crash();
+  a.config.followers = {b.config.self_node};
+  a.restart();
+  EXPECT_TRUE(comes_true([&] { return b.status().members.size() == 2; }));
+}
+
+TEST_F(prkdb_members, a_second_follower_with_the_same_id_is_refused) {
+  start_pair();
+  c.config.self_node.id = "n2";
+  c.start();
+  world.run_for(10s);
+  EXPECT_THAT(c.status().health.error, Optional(HasSubstr("another follower has this id, n2, at n2:1")));
+  b.machine->crash();
+  world.run_for(10s);
+  EXPECT_FAULT(a.put_orders(2, 2), unavailable, "only 0 of them count");
+  a.machine->crash();
+  EXPECT_FAULT(c.promote(), unavailable, "needs 2 members");
+}
+
+TEST_F(prkdb_members, an_emptied_follower_of_a_pair_takes_its_place_again) {
+  start_pair();
+  start_empty(b);
+  ASSERT_TRUE(become_equal(a, b));
+  a.put_orders(2, 2);
+  a.machine->crash();
+  b.promote();
+  EXPECT_THAT(lines->last_formatted(), ::testing::Not(Contains(HasSubstr("forced"))));
+}
+
+TEST_F(prkdb_members, a_lowering_without_a_member_names_it) {
   a.config.min_followers = 2;
   start_with_one_order();
   b.machine->crash();
@@ -327,50 +386,57 @@ TEST_F(prkdb_missed_change, a_lone_successor_fetches_once_it_hears_of_a_lower_nu
   a.restart();
   ASSERT_TRUE(become_equal(a, c));
   a.put_orders(2, 5);
-  expect_one_warning();
-  promote_alone();
-  c.start();
-  a.start();
-  ASSERT_TRUE(become_equal(b, c));
-  EXPECT_EQ(b.all().size(), 5u);
-}
+  expect_warning_about("n2");
 
-TEST_F(prkdb_missed_change, a_lone_successor_takes_no_write_until_it_has_enough_of_the_new_members) {
-  site d;
-  d.machine = &world.add_node("n4");
-  d.config = c.config;
-  d.config.self_node = {"n4", "n4:1"};
-  a.config.min_followers = 1;
-  a.start();
-  b.start();
-  ASSERT_TRUE(become_equal(a, b));
-  b.machine->crash();
-  c.start();
-  EXPECT_TRUE(become_equal(a, c));
-  d.start();
-  EXPECT_TRUE(become_equal(a, d));
-  d.machine->crash();
-  a.put_orders(1, 5);
-  promote_alone();
-  d.start();
-  EXPECT_FALSE(comes_true([&] { return b.is_healthy(); }, 20s));
-  EXPECT_THROW(b.put_orders(6, 6), error);
-  EXPECT_THAT(b.status().health.error, Optional(HasSubstr("needs 3 members")));
-  c.start();
-  EXPECT_TRUE(become_equal(b, d));
-  EXPECT_EQ(d.all().size(), 5u);
-  d.machine->crash();
-}
-
-TEST_F(prkdb_missed_change, a_forced_successor_keeps_its_own_history) {
-  miss_new_follower();
   a.machine->crash();
   c.machine->crash();
   b.start();
-  b.finish(b.live().manager.force_promotion());
+  b.promote();  // against that advice; it cannot write alone, and fetches what it lacks
+  a.start();
   c.start();
-  ASSERT_TRUE(become_equal(b, c));
-  EXPECT_EQ(c.all().size(), 1u);
+  ASSERT_TRUE(become_equal(a, b) && become_equal(b, c));
+  EXPECT_EQ(b.all().size(), 5u);
+}
+
+TEST_F(prkdb_members, a_survivor_answers_no_latest_read_from_a_state_that_may_lack_a_write) {
+  b.config.mode = delivery::push;
+  start_pair();
+  world.net().delay(*a.machine, *b.machine, 100ms);
+  a.put_orders(2, 2);
+  a.machine->lose_power(sim::power_cut::seeded(1));
+  isolate(a);
+  b.promote();
+  ASSERT_FALSE(b.get(2));
+  EXPECT_FAULT(b.get(2, latest()), unavailable, "needs 1 followers");
+  b.config.lowers_min_followers = true;
+  b.restart();
+  EXPECT_TRUE(b.get(2, latest()));
+}
+
+TEST_F(prkdb_members, a_copy_without_its_role_leads_alone_and_calls_no_member) {
+  start_pair();
+  c.machine->storage = a.machine->storage.process_crash();
+  c.machine->storage.lose("/data/role");
+  c.machine->storage.settle();
+  c.config = a.config;
+  c.config.self_node.address = "n3:1";
+  c.config.min_followers = 0;
+  c.start();
+  c.put_orders(7, 7);
+  world.run_for(10s);
+  EXPECT_TRUE(b.get(2, after(a.put_orders(2, 2))));
+  EXPECT_EQ(c.all().size(), 2u);
+}
+
+TEST_F(prkdb_roles, a_leader_with_an_expired_certificate_takes_no_write_alone) {
+  a.machine->certificate_has_expired = false;
+  start_with_one_order();
+  a.machine->certificate_has_expired = true;
+  world.run_for(2s);
+  EXPECT_FAULT(a.put_orders(2, 2), unavailable, "certificate");
+  a.machine->certificate_has_expired = false;
+  world.run_for(2s);
+  EXPECT_NO_THROW(a.put_orders(2, 2));
 }
 
 TEST_F(prkdb_roles, a_copy_of_the_leader_on_another_machine_takes_no_follower_from_it) {

@@ -2,7 +2,8 @@
 #pragma once
 
 #include "lockstep/base/detail/linkage.hpp"
-#include "lockstep/base/ids.hpp"
+#include "lockstep/base/detail/trailing.hpp"
+#include "lockstep/shipping/rule.hpp"
 
 #include <algorithm>
 #include <optional>
@@ -19,15 +20,22 @@ struct claim {
   epoch_t epoch = 0;
   std::string leader;
   std::string address;
+  /// A history has rules from its first min_followers above 0 on, once all members know them.
+  lockstep::detail::trailing<group_rule> rule{};
 
+  /// The epoch with which this leader began. It begins further ones by itself, but only with a rule.
+  [[nodiscard]] epoch_t promoted_in() const { return rule ? rule->from.promoted_in : epoch; }
+  /// See origin::lossy_epoch. Without a rule, each epoch may have begun with a loss.
+  [[nodiscard]] epoch_t lossy_epoch() const { return rule ? rule->from.lossy_epoch : epoch; }
   /// Whether both name the same database, epoch and leader. The address does not count.
   [[nodiscard]] bool is(const claim& other) const {
     return database == other.database && epoch == other.epoch && leader == other.leader;
   }
-  /// Whether this is the later claim to the same database. The names decide only between two leaders of one epoch that
-  /// have the same writes.
+  /// Whether this is the later claim to the same database. In one epoch a promotion beats its predecessor's own claim.
+  /// The names decide only between two leaders of one epoch that have the same writes.
   [[nodiscard]] bool outranks(const claim& other) const {
-    return database == other.database && std::tie(epoch, leader) > std::tie(other.epoch, other.leader);
+    const epoch_t own = promoted_in(), theirs = other.promoted_in();
+    return database == other.database && std::tie(epoch, own, leader) > std::tie(other.epoch, theirs, other.leader);
   }
 };
 

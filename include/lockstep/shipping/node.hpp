@@ -23,7 +23,8 @@ namespace lockstep::shipping {
 /// basic_program instead. docs/shipping.md has the guarantees.
 ///
 /// Nothing is elected. promote() begins a new epoch, and a leader that hears of a later one is fenced: it refuses
-/// writes and follows its successor, also after a restart. shipping/succession.hpp decides that.
+/// writes and follows its successor, also after a restart. shipping/succession.hpp decides that. With min_followers
+/// above 0, the log records which members count (shipping/rule.hpp), and a node applies only acknowledged records.
 ///
 /// Thread safety: none; use it on the environment's executor only.
 template <environment Env>
@@ -83,6 +84,10 @@ class basic_node : detail::source_checks {
   awaitable<bool> confirm(position last, time_point deadline);
   /// Waits while a leader asks the other members whether it still leads, as after its start.
   awaitable<void> comparison() { return comparison_within(duration::max()); }
+  /// Whether the state of a leader has all writes that it or its predecessors may have acknowledged.
+  [[nodiscard]] bool is_current() { return !is_changing() || state_.at().index >= store_.summarize().last_write.index; }
+  /// Waits for comparison(), and for the followers that is_current() needs. @throws error: not_leader, unavailable.
+  awaitable<void> become_current();
   /// Decides whether a follower that has connected may get the log.
   /// @param follower_claim  its latest claim, if it tells that.
   /// @throws error if it is refused.
@@ -90,18 +95,27 @@ class basic_node : detail::source_checks {
   /// Ships the log to an admitted follower until its connection ends.
   awaitable<void> serve(std::string name, basic_channel<Env>& connection);
 
+  /// Ends the membership of a follower that is not connected, so that no promotion needs it. If the change cannot be
+  /// stored without that follower, it is forced. A follower that connects again becomes a member again.
+  /// @throws error: not_leader, refused, invalid, unavailable, outcome_unknown.
+  awaitable<void> retire(std::string name);
+
   // --- changing the leader
 
   /// Makes this node the leader, with the best log of the members that it reaches.
   /// @param forces  goes on if too few answer, or if their writes cannot be fetched. A leader too begins a new epoch.
   /// @return why writes may be missing; empty: none is. @throws error, which nests its cause. It may be repeated:
-  /// a leader gives the answer of its last promotion, if this process has made that.
+  /// a leader gives the answer of its last promotion.
   /// Cancellation: ends the wait only; a promotion that has begun goes on.
   awaitable<std::string> promote(bool forces) { return promote_until(time_point::max(), forces); }
   /// The same, but the wait ends at `deadline` with error: outcome_unknown.
   awaitable<std::string> promote_until(time_point deadline, bool forces);
-  /// Whether this process has begun its latest epoch by a promotion that found all acknowledged writes.
-  [[nodiscard]] bool has_lost_nothing() const { return lossless_epoch_ == latest().epoch; }
+  /// Whether this node has begun to lead by a promotion that found all acknowledged writes.
+  [[nodiscard]] bool has_lost_nothing() const {
+    return owns_latest() && own_origin().lossy_epoch < own_origin().promoted_in;
+  }
+  /// Whether a promotion may have lost acknowledged writes since the last write in this log.
+  [[nodiscard]] bool may_lack_writes() { return own_origin().lossy_epoch > store_.summarize().last_write.epoch; }
   /// For start_as::member: begins a history, with this node as its leader.
   void found() {
     must_found_ = true;
@@ -138,12 +152,23 @@ class basic_node : detail::source_checks {
   [[nodiscard]] bool is_fenced() const { return was_leader_ && !leads(); }
   /// Whether followers may connect: it leads, or a successor may fetch its log.
   [[nodiscard]] bool ships() const { return !is_closed_ && (leads() || supplies_); }
-  /// The last claim that the state has applied, which names the leader of its newest epoch.
-  [[nodiscard]] const claim& latest() const { return state_.leaders().latest; }
+  /// The last claim in the log, which names the leader of its newest epoch.
+  [[nodiscard]] const claim& latest() const { return leaders().latest; }
+  /// The claims in the log, for a greeting. With min_followers above 0, the state may not have the last ones yet.
+  [[nodiscard]] const lineage& leaders() const;
+  /// The members that count for a write and for a promotion. Empty without min_followers, and in a group that still
+  /// has members of an earlier release.
+  [[nodiscard]] std::vector<seat> members() const;
+  /// The names and addresses of the other nodes that this one knows, whether they count or not.
+  [[nodiscard]] std::map<std::string, std::string> known_nodes() const { return peers_.by_name(); }
+  /// False while the group needs followers, and has not confirmed a rule with this node's directory.
+  [[nodiscard]] bool counts() const;
   /// The last claim of another node that this one has heard of.
   [[nodiscard]] const claim& successor() const noexcept { return role_->successor; }
   /// The number that holds for the group, as far as this node knows.
-  [[nodiscard]] std::size_t min_followers() const noexcept { return static_cast<std::size_t>(role_->min_followers); }
+  [[nodiscard]] std::size_t min_followers() const {
+    return std::max(followers_in_force(), leads() ? wanted_followers() : 0);
+  }
   /// Where clients should send writes: this node's address if it leads, otherwise its leader's. It may be empty.
   [[nodiscard]] std::string leader_address() const;
   /// Explains to an operator why this former leader refuses writes.
@@ -192,19 +217,23 @@ class basic_node : detail::source_checks {
     bool forces = false;
     std::exception_ptr refusal;
     std::string loss;
+    std::size_t answers = 0;
   };
 
   // detail/node_roles.hpp
   [[nodiscard]] succession::options rules() const {
-    return {options_.promotion_step, options_.start == start_as::member, options_.leaders.size()};
+    return {options_.promotion_step, options_.start == start_as::member};
   }
   [[nodiscard]] bool wants_to_lead() const;
-  [[nodiscard]] std::size_t own_min_followers() const;
-  void require_followers(std::uint64_t count);
   void check_stored_role();
   awaitable<void> look_for_successor();
   awaitable<void> take_role();
-  awaitable<void> begin_epoch(epoch_t epoch);
+  void draw_directory() { role_->directory = env_.random() | 1; }
+  void forget_directory();
+  void append_claim(epoch_t epoch, std::optional<group_rule> rule);
+  awaitable<void> begin_epoch(epoch_t epoch, std::optional<group_rule> rule);
+  [[nodiscard]] std::optional<group_rule> first_rule() const;
+  void note_applied(index_t last);
   void take(const step& next);
   void note_leading();
   void note_deposed();
@@ -219,7 +248,30 @@ class basic_node : detail::source_checks {
   [[nodiscard]] std::string why_not_in_role();
   awaitable<void> close_parts();
 
+  // detail/node_rules.hpp
+  [[nodiscard]] std::size_t followers_in_force() const;
+  [[nodiscard]] std::size_t wanted_followers() const;
+  [[nodiscard]] bool goes_by_options() const;
+  [[nodiscard]] bool is_changing() const { return is_writer_ && (must_change_ || state_.at().index < inherited_); }
+  void require_followers(std::uint64_t count);
+  void report_lowering(std::uint64_t from, std::uint64_t to);
+  [[nodiscard]] origin own_origin() const;
+  [[nodiscard]] seat own_seat() const;
+  [[nodiscard]] std::string older_members() const;
+  [[nodiscard]] bool has_only_new_members() const;
+  void report_older_members();
+  [[nodiscard]] roster wanted_roster() const;
+  [[nodiscard]] std::vector<seat> present_members() const;
+  void expect_members(const std::vector<summary>& answers);
+  [[nodiscard]] std::optional<group_rule> plan_change();
+  void review_rule();
+  awaitable<void> change_rule();
+  void report_change(std::uint64_t followers_before, const group_rule& made);
+
   // detail/node_writes.hpp
+  [[nodiscard]] bool awaits_change() const;
+  awaitable<void> change_within(time_point deadline);
+  [[nodiscard]] std::string missing_followers() const;
   void require_writable() const;
   void update_intake();
   [[nodiscard]] bool claim_room_now(std::size_t bytes);
@@ -230,12 +282,13 @@ class basic_node : detail::source_checks {
   // detail/node_succession.hpp
   awaitable<void> govern();
   awaitable<void> found_history();
+  void add_seats_of(const claim& found, std::set<std::string>& addresses) const;
   awaitable<detail::replies> survey(bool doubts_own_log);
+  awaitable<void> note_own_loss(const std::vector<summary>& members);
   awaitable<void> compare();
   awaitable<void> carry_out(promotion& order);
   void overrule(promotion& order, const std::runtime_error& why);
-  [[nodiscard]] duration time_for_announcements() const;
-  awaitable<void> require_silence(time_point asked_at);
+  awaitable<bool> hears_leader(time_point asked_at);
   awaitable<detail::replies> prepare(promotion& order);
   awaitable<detail::replies> collect_promises(const std::vector<summary>& members);
   awaitable<void> succeed(const std::vector<summary>& members, promotion& order);
@@ -256,12 +309,11 @@ class basic_node : detail::source_checks {
   void note_successor(const claim& next);
   awaitable<void> patrol();
   awaitable<void> visit(std::string where);
-  awaitable<void> announce(std::string where);
-  void note_news_for_all_but(const std::string& newcomer);
   void ask_all_again();
   awaitable<void> introduce(std::string where) override;
-  awaitable<void> accept(const lineage& theirs, const address& where) override;
-  void require_later(const claim& source, index_t shared) override;
+  awaitable<std::optional<detail::identity>> accept(const lineage& theirs, const address& where) override;
+  [[nodiscard]] bool has_lost_records(const summary_details& of_leader);
+  awaitable<void> truncate(const claim& source, index_t shared) override;
   void on_received(std::size_t bytes) override { room_.on_received(bytes); }
   awaitable<position> tell_last();
   template <class Result>
@@ -272,14 +324,14 @@ class basic_node : detail::source_checks {
   const node_options options_;
   state& state_;
   basic_program<Env>& program_;
-  basic_store<Env> store_;
+  mutable basic_store<Env> store_;  // it caches what it reads
   detail::own_room<Env> room_{env_, store_.snapshots()};
   detail::role_file<Env> role_;
   detail::peers<Env> peers_;
   detail::followers<Env> followers_;
   std::optional<detail::following<Env>> following_;  // once the store is open
   rpc_service service_;
-  const std::uint64_t instance_ = env_.random() | 1;
+  const std::uint64_t instance_ = detail::instance_from(env_.random(), state_.claim_kind().has_value());
   std::uint64_t repairs_ = 0;  // in open()
   time_point started_at_{};
   bool is_closed_ = false;
@@ -292,26 +344,31 @@ class basic_node : detail::source_checks {
   gate promising_{env_.get_executor()};
   bool role_is_unstored_ = false;
   bool knows_min_followers_ = role_.existed();  // 0.3.0 did not store it
+  bool lowers_ = false;                         // the options propose a lower number than the group's
+  bool may_force_ = false;                      // that change, until it has been tried
 
   // As a leader:
-  bool was_leader_ = false;     // until it follows another
-  bool is_writer_ = false;      // its followers' acknowledgements count
-  std::uint64_t tenures_ = 0;   // how often that has become true
-  epoch_t lossless_epoch_ = 0;  // the last that it has begun with all acknowledged writes
-  std::string loss_;            // the answer of its last promotion
+  bool was_leader_ = false;    // until it follows another
+  bool is_writer_ = false;     // its followers' acknowledgements count
+  std::uint64_t tenures_ = 0;  // how often that has become true
   bool has_acknowledged_ = false;
-  bool is_challenged_ = false;  // a member has accepted another node for this epoch or a later one
-  index_t inherited_ = 0;       // the last record when it began to lead
+  bool is_challenged_ = false;   // a member has accepted another node for this epoch or a later one
+  bool is_unreachable_ = false;  // its certificate has expired
+  index_t inherited_ = 0;        // the record that it must apply before it writes
+  bool needs_epoch_ = false;     // a follower may have records of the present one that this log has lost
+  bool must_change_ = false;     // plan_change() has a rule
+  bool was_changing_ = false;    // when records were last applied
+  std::uint64_t retiring_ = 0;   // the directory of that member
+  bool has_reported_older_ = false;
+  std::vector<seat> expected_;  // the members that have answered its last survey
+  time_point expected_until_{};
   gate draining_{env_.get_executor()};
-  std::set<std::string> loyal_, visited_;             // addresses: of those known to follow, and of those being asked
-  std::set<std::string> uninformed_;                  // addresses: of those that would count too few promises
-  std::uint64_t rounds_ = 1;                          // rises when loyal_ is emptied
+  std::uint64_t rounds_ = 1;                          // rises when all peers must be asked again
   std::set<std::pair<epoch_t, std::string>> rivals_;  // that it has reported
 
   // As a follower:
   bool supplies_ = false;  // from a promise until it follows
   std::optional<summary> source_;
-  std::set<std::string> announced_to_;       // addresses: of the members that have answered, or are being called
   std::pair<std::uint64_t, epoch_t> tried_;  // the instance and the epoch of the last leader that it has turned to
 
   lockstep::detail::leader_intake<Env> intake_{env_};
@@ -332,6 +389,7 @@ inline constexpr bool lockstep::recycles_frames<lockstep::shipping::basic_node<E
 
 #include "lockstep/shipping/detail/node_meetings.hpp"
 #include "lockstep/shipping/detail/node_roles.hpp"
+#include "lockstep/shipping/detail/node_rules.hpp"
 #include "lockstep/shipping/detail/node_succession.hpp"
 #include "lockstep/shipping/detail/node_writes.hpp"
 

@@ -33,15 +33,17 @@ struct node_options {
   start_as start = start_as::follower;
   std::vector<lockstep::address> leaders;  ///< where a follower looks for its leader
   /// Names and addresses of other members. Unless it starts as a member, a node also learns of its leader's followers.
+  /// A leader retires an absent member that an earlier list had, and this one lacks.
   std::vector<std::pair<std::string, std::string>> rivals;
   /// A promotion begins the next epoch that is a multiple of this, so that a new_leader's restarts do not outrank it.
   epoch_t promotion_step = 1;
 
-  std::size_t min_followers = 0;      ///< a write is acknowledged when so many followers have it durably
-  bool lowers_min_followers = false;  ///< otherwise a higher number holds that is stored, or that the last leader had
+  std::size_t min_followers = 0;  ///< as a leader, it acknowledges a write when so many followers have it durably
+  /// Otherwise the group's number holds if it is higher. The change is forced if too few members are present for that.
+  bool lowers_min_followers = false;
   /// Limits the wait for those followers, and for any other node, while they make no progress.
   duration request_timeout = std::chrono::seconds(5);
-  /// A follower applies records before its own sync has ended. They are durable at the leader.
+  /// A follower applies records before its own sync has ended. They are durable at the leader, or acknowledged.
   bool applies_before_sync = false;
 
   log_options log;
@@ -60,6 +62,9 @@ class state : public snapshotted_state {
   virtual void apply(const record& next) = 0;
   /// Encodes the first record of an epoch. Applying it must make `own_claim` the latest of leaders(). @return its kind.
   virtual record_kind write_claim(const claim& own_claim, byte_buffer& buffer) = 0;
+  /// The kind of the records that hold a whole claim, as write_value() encodes it. Such a state keeps claim::rule.
+  /// Without that, the group goes by its options, and a change of them or of the members can lose writes.
+  [[nodiscard]] virtual std::optional<record_kind> claim_kind() const { return std::nullopt; }
   /// The log is open, and the records up to `last` are about to be applied again.
   virtual void replays(index_t last) { (void)last; }
 
@@ -123,7 +128,8 @@ class basic_program : public follower_events {
   virtual channel_options hello_to_leader() = 0;
   /// Runs after the handshake. @return the leader's lineage. @throws runtime_error: either side refuses the other.
   virtual awaitable<lineage> greet(basic_channel<Env>& leader) = 0;
-  /// Saves the records after `shared`, which the leader lacks. The state has them all. @throws to keep them instead.
+  /// Saves the records after `shared`, which the leader lacks. @throws to keep them instead.
+  /// The state has them all, unless basic_store::holds(). If it has none of them then, the node saves them itself.
   virtual awaitable<void> give_up(index_t shared) = 0;
   /// What this node does with writes that its leader lacks. By default it rewinds only for a later epoch.
   [[nodiscard]] virtual lost_writes rule_for_lost_writes() const { return lost_writes::kept; }

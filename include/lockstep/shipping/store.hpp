@@ -4,7 +4,7 @@
 #include "lockstep/catchup/detail/diverged_records.hpp"
 #include "lockstep/flow/time_slice.hpp"
 #include "lockstep/log/scrubber.hpp"
-#include "lockstep/shipping/program.hpp"
+#include "lockstep/shipping/detail/acknowledgements.hpp"
 #include "lockstep/storage/detail/directory_parts.hpp"
 
 namespace lockstep::shipping {
@@ -17,6 +17,7 @@ namespace lockstep::shipping {
 ///   DIR/snapshot                see state/snapshots.hpp
 ///   DIR/parts                   see storage/detail/directory_parts.hpp
 ///   DIR/role                    see detail/role_file.hpp
+///   DIR/acknowledged            see detail/acknowledgements.hpp
 ///   DIR/set-aside-EPOCH-INDEX/  the state before a rewind that could not keep the log; a node can start on it
 ///   DIR/damaged-N/              see catchup/mend.hpp
 /// @endcode
@@ -34,9 +35,10 @@ class basic_store {
         state_(data),
         program_(application),
         snapshots_(env, options.directory, options.snapshots, data, [this](const std::string& text) { warn(text); }),
+        acknowledgements_(env, options.directory, data),
         changed_(env) {}
 
-  /// Completes with all records applied. An open_attempt.
+  /// Completes with all records applied that may be. An open_attempt.
   awaitable<std::exception_ptr> try_open();
   /// Applies records as they arrive, until it is cancelled or the disk fails.
   awaitable<void> keep_applying();
@@ -77,16 +79,43 @@ class basic_store {
   std::function<void(index_t last)> on_applied;
   /// Chooses whether records are applied as soon as they are appended, or only when they are durable here.
   void apply_before_sync(bool enabled) noexcept { applies_ = enabled ? visibility::staged : visibility::durable; }
-  /// Applies no record after `last`, so that readers see no write that too few followers have.
+  /// For a log without a rule: applies no record after `last`, so that readers see no write that too few have.
   void hold_after(index_t last) {
     if (std::exchange(held_after_, last) != last) notify();
   }
+  /// For a log with a rule: notes that its records up to `last` are acknowledged, so that they may be applied.
+  void acknowledge(index_t last) {
+    if (acknowledgements_.raise(std::min(last, log_->last().index))) notify();
+  }
+  /// Whether the log's rule lets the state have only acknowledged records.
+  [[nodiscard]] bool holds() { return acknowledgements_.holds(*log_, snapshots_); }
+  /// The last record of a log with a rule that is known to be acknowledged.
+  [[nodiscard]] index_t acknowledged() { return acknowledgements_.last(*log_, snapshots_); }
+  /// Whether the log's latest claim is known to be confirmed; see group_rule.
+  [[nodiscard]] bool is_confirmed() { return !holds() || acknowledged() >= leaders().epochs.back().index; }
+  /// The claims in the log, applied or not. @throws system_error if one cannot be read.
+  [[nodiscard]] const lineage& leaders() {
+    return log_ ? acknowledgements_.leaders(*log_, snapshots_) : state_.leaders();
+  }
+  /// The last record of the log that is no claim. It needs state::claim_kind().
+  [[nodiscard]] position last_write() { return last_write_of(leaders(), log_->last()); }
+  /// The last write that a client may have seen here.
+  [[nodiscard]] position last_kept() { return last_write_of(state_.leaders(), state_.at()); }
   /// Describes this log for a comparison with another. The caller sets history::is_filled.
   [[nodiscard]] history summarize();
   /// The position of the record at `index`. Nothing if the log lacks that record, or cannot read it.
   [[nodiscard]] std::optional<position> known_position(index_t index);
-  /// Completes when the state has all that the log and the snapshot have. Nothing may be appended meanwhile.
+  /// Whether the state has all records of the log that it may apply.
+  [[nodiscard]] bool is_settled() {
+    return snapshots_.is_in_step() && state_.at().index >= std::min(log_->last().index, held_after());
+  }
+  /// Completes when the log is durable, and is_settled(). Nothing may be appended meanwhile.
   awaitable<void> settle();
+  /// Removes the records after `last_kept`; see basic_snapshots::rewind().
+  awaitable<void> truncate(index_t last_kept) {
+    acknowledgements_.lower(snapshots_.can_rewind_to(last_kept) ? last_kept : 0);
+    return snapshots_.rewind(last_kept);
+  }
 
   /// Saves the records that a rewind to `shared` would drop. Call settle() first. @return the path of the copy.
   awaitable<std::string> save_records_after(index_t shared);
@@ -97,7 +126,9 @@ class basic_store {
   [[nodiscard]] const position& applicable() const {
     return applies_ == visibility::durable ? log_->acked() : log_->last();
   }
-  [[nodiscard]] index_t rebuilt_at() const { return std::min(last_old_, applicable().index); }
+  [[nodiscard]] index_t held_after() { return holds() ? acknowledged() : held_after_; }
+  [[nodiscard]] index_t rebuilt_at() { return std::min({last_old_, applicable().index, held_after()}); }
+  [[nodiscard]] position last_write_of(const lineage& leaders, const position& last);
   void warn(const std::string& text) { program_.report({replicated::member_event::about::own_trouble, true, text}); }
   void require_log(const lockstep::detail::directory_parts<Env>& parts) const;
   awaitable<void> open();
@@ -105,7 +136,7 @@ class basic_store {
   awaitable<void> apply_for_ever();
   [[nodiscard]] bool is_held() { return !snapshots_.holds().empty(); }
   [[nodiscard]] bool can_apply() {
-    return state_.at().index < std::min(applicable().index, held_after_) && snapshots_.is_in_step();
+    return state_.at().index < applicable().index && snapshots_.is_in_step() && state_.at().index < held_after();
   }
   bool apply_within(const time_slice<Env>& slice);
   void apply_batch(const time_slice<Env>& slice);
@@ -119,6 +150,7 @@ class basic_store {
   recovery_report recovery_;
   basic_snapshots<Env> snapshots_;
   std::optional<basic_scrubber<Env>> scrubber_;
+  detail::acknowledgements<Env> acknowledgements_;
 
   visibility applies_ = visibility::durable;
   index_t held_after_ = ~index_t{0};
@@ -162,7 +194,11 @@ awaitable<void> basic_store<Env>::open() {
   co_await snapshots_.open(*log_, false);
   last_old_ = log_->last().index;
   state_.replays(last_old_);
+  acknowledgements_.open(*log_);
   co_await catch_up();
+  typename log_type::read_place rest;  // damage there must be found now, while it can be repaired
+  for (rest.next = state_.at().index + 1; holds() && !log_->read(rest, std::size_t{1} << 20).empty();) {
+  }
 }
 
 template <environment Env>
@@ -203,6 +239,7 @@ bool basic_store<Env>::apply_within(const time_slice<Env>& slice) {
 template <environment Env>
 void basic_store<Env>::note_applied() {
   applied_at_ = env_.now();
+  if (snapshots_.is_in_step() && holds()) acknowledgements_.store(state_.at());
   if (on_applied) on_applied(state_.at().index);
   notify();
 }
@@ -215,9 +252,10 @@ void basic_store<Env>::apply_batch(const time_slice<Env>& slice) {
     place_.next = before.index + 1;
   }
   const record_batch batch = log_->read(place_, std::size_t{256} << 10, applies_);
+  const index_t last = held_after();
   std::size_t bytes = 0;
   for (const record each : batch) {
-    if (each.index > held_after_ || has_used_slice_) break;
+    if (each.index > last || has_used_slice_) break;
     state_.apply(each);
     if (is_held()) break;  // a member's state may hold itself for a comparison instead
     bytes += log_format::record_bytes(each.payload.size());
@@ -273,7 +311,7 @@ awaitable<void> basic_store<Env>::apply_for_ever() {
     if (!trouble_.empty()) co_await sleep_for(env_, pause);
     if (!trouble_.empty()) continue;
     notify();  // the log's reset may have put the state in step
-    if (held_after_ < applicable().index && !log_->failure()) {
+    if (!log_->failure() && held_after() < applicable().index) {
       co_await wait_for_change(env_.now() + std::chrono::seconds(1));  // no notice comes of the log's failure
       continue;
     }
@@ -286,7 +324,7 @@ template <environment Env>
 awaitable<void> basic_store<Env>::settle() {
   co_await snapshots_.settle();
   co_await log_->durable(log_->last().index);
-  while (!snapshots_.is_in_step() || state_.at() != log_->last()) co_await wait_for_change();
+  while (!is_settled()) co_await wait_for_change();
 }
 
 template <environment Env>
@@ -298,19 +336,26 @@ std::optional<position> basic_store<Env>::known_position(index_t index) {
   }
 }
 
-// The lineage is the state's, so records that are not applied yet count only if none of them is a claim.
 template <environment Env>
-history basic_store<Env>::summarize() {
-  history made{state_.leaders(), state_.at(), {}};
-  if (log_->last().epoch == made.last.epoch && log_->last().index > made.last.index && snapshots_.is_in_step())
-    made.last = log_->last();
-  const std::vector<position>& claims = made.leaders.epochs;
-  index_t written = made.last.index;
+position basic_store<Env>::last_write_of(const lineage& leaders, const position& last) {
+  const std::vector<position>& claims = leaders.epochs;
+  index_t written = last.index;
   auto its_claim = claims.rbegin();
   for (; its_claim != claims.rend() && its_claim->index == written; ++its_claim) --written;
-  if (written == 0) return made;
-  const position compacted{its_claim != claims.rend() ? its_claim->epoch : made.last.epoch, written, 0};
-  made.last_write = written == made.last.index ? made.last : known_position(written).value_or(compacted);
+  if (written == 0) return {};
+  if (written == last.index) return last;
+  const position compacted{its_claim != claims.rend() ? its_claim->epoch : claims.front().epoch, written, 0};
+  return known_position(written).value_or(compacted);
+}
+
+// Without state::claim_kind(), records that are not applied yet count only if none of them is a claim.
+template <environment Env>
+history basic_store<Env>::summarize() {
+  history made{leaders(), state_.at(), {}};
+  const epoch_t newest = std::max(made.last.epoch, made.leaders.latest.epoch);
+  if (log_->last().epoch == newest && log_->last().index > made.last.index && snapshots_.is_in_step())
+    made.last = log_->last();
+  made.last_write = last_write_of(made.leaders, made.last);
   return made;
 }
 
@@ -326,7 +371,8 @@ awaitable<error_code> basic_store<Env>::wait_applied(position target, time_point
     if (is_readable()) {
       const position at = state_.at();
       const bool is_known = target.index != 0 && target.index >= log_->base().index && target.index <= at.index;
-      const held found = holds(target, log_->base(), at, is_known ? log_->position_at(target.index) : std::nullopt);
+      const held found =
+          shipping::holds(target, log_->base(), at, is_known ? log_->position_at(target.index) : std::nullopt);
       const bool was_replaced = target.index < log_->base().index && state_.leaders().contradicts(target);
       if (found == held::never || (was_replaced && at.epoch > target.epoch)) co_return errc::diverged;
       if (found == held::yes && !was_replaced) co_return error_code();

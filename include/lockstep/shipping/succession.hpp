@@ -15,10 +15,17 @@ enum class obstacle : std::uint8_t {
   no_copy,          ///< no member that answers has the database
   too_few,          ///< fewer than `needed` members count
   conflict,         ///< `about` has writes that the best log lacks, and no epoch decides
-  other_guarantee,  ///< `about` has another min_followers
+  other_guarantee,  ///< `about` has another min_followers, and the group goes by its options
   other_candidate,  ///< another promotion is under way, or has succeeded
   other_leader,     ///< `about` follows a leader that does not answer; this node may be a copy of it
   not_fenced,       ///< `about` leads or has the best log, and gave no promise
+};
+
+/// What becomes of the records that a node's next leader lacks.
+enum class truncation : std::uint8_t {
+  unapplied,  ///< no client has seen them on this node
+  given_up,   ///< clients may have, so the program saves them
+  refused,    ///< clients may have, and no later promotion has reported their loss
 };
 
 /// What the node must do after an input of its succession.
@@ -38,6 +45,7 @@ struct step {
   obstacle why = obstacle::none;
   const summary* about = nullptr;  ///< valid as long as the arguments are, and until the next input
   std::size_t counted = 0, needed = 0;
+  const roster* among = nullptr;  ///< of too_few, if a rule has decided; valid as long as `about` would be
 };
 
 /// Decides which shipping node leads. It is a pure state machine without I/O, clock or suspension.
@@ -52,7 +60,8 @@ struct step {
 /// A promise to another node, or news of a successor, leads from any phase to following.
 ///
 /// A write is acknowledged by k + 1 of n members, and a successor needs the promises of n - k. So one of those has the
-/// write, and acknowledges no further one of that leader. The successor takes the log with the latest write among them.
+/// write, and acknowledges no further one of that leader. The successor takes the best log among them. The members and
+/// k are those of the claims that it finds; see shipping/rule.hpp.
 /// With k = 0, or by force, two leaders can both acknowledge writes; met() and compared() decide between those.
 ///
 /// In each input, `self` is this node's present summary, and `others` are the answers of other members of its database.
@@ -95,13 +104,19 @@ class succession {
   /// Whether neither its promise nor its latest claim rules that leader out. With lost_writes::judged or
   /// lost_writes::unwanted, only the promise counts.
   [[nodiscard]] static bool may_follow(const summary& self, const claim& leader);
-  /// Whether it may give up its records after `shared` for a log whose latest claim is `source`.
-  [[nodiscard]] static bool may_rewind(const summary& self, const claim& source, index_t shared);
+  /// Decides whether the node truncates its records after `shared`, for a log whose latest claim is `source`.
+  [[nodiscard]] static truncation truncation_for(const summary& self, const claim& source, index_t shared);
+  /// Whether truncation_for() allows it.
+  [[nodiscard]] static bool may_rewind(const summary& self, const claim& source, index_t shared) {
+    return truncation_for(self, source, shared) != truncation::refused;
+  }
 
   // --- a node that leads, or has led
 
   /// Whether two leaders of one epoch have both taken writes.
   [[nodiscard]] bool conflict(const summary& self, const summary& first, const summary& other) const;
+  /// Whether `member`, which is `self` or among `others`, has led and lacks records that it had synced then.
+  [[nodiscard]] static bool has_lost_own_records(const summary& self, answers others, const summary& member);
   /// Reports the summary of one other member to a node that leads or has led.
   /// @return stay, follow, compare, or refuse: it waits.
   step met(const summary& self, const summary& other);
@@ -128,28 +143,40 @@ class succession {
   void abandon();
   /// After begin: the leader whose writes may be missing, if any.
   [[nodiscard]] const std::optional<claim>& unheard() const noexcept { return unheard_; }
-  /// After begin: the least number for the new epoch. It may have risen while this node was down.
+  /// After begin: how the new epoch begins, without origin::loss.
+  [[nodiscard]] origin origin_of_bid() const;
+  /// After begin: the rule of the new claim, for a log whose latest claim has one. It lacks origin and acknowledged.
+  [[nodiscard]] group_rule rule_of_bid(const summary& self, const seat& own) const;
+  /// After begin, in a group that goes by its options: the least number for the new epoch.
   [[nodiscard]] std::uint64_t inherited_min_followers() const;
 
  private:
   // The epochs between two promotions.
   [[nodiscard]] epoch_t reign(epoch_t of) const { return of / options_.promotion_step; }
   [[nodiscard]] bool is_later(const summary& one, const summary& other) const {
-    return reign(one.latest().epoch) > reign(other.latest().epoch);
+    return reign(one.latest().promoted_in()) > reign(other.latest().promoted_in());
   }
-  static bool lacks_writes(const summary& own, const summary& one, const summary& of);
-  static bool is_better(const summary& own, const summary& one, const summary& than);
+  static bool have_rule(const summary& one, const summary& other) { return one.latest().rule || other.latest().rule; }
+  static bool lacks(const summary& own, const summary& one, const summary& of, const position& record);
   static bool diverge(const summary& own, const summary& one, const summary& other);
+  static bool would_lose(const summary& own, const summary& one, const summary& to);
+  static bool is_better(const summary& own, const summary& one, const summary& than);
   [[nodiscard]] bool is_disputed(const summary& own, const summary& one, const summary& other) const;
   [[nodiscard]] bool prevails(const summary& own, const summary& other) const;
   [[nodiscard]] bool knows_successor(const summary& own, const summary& other) const;
   [[nodiscard]] bool has_stepped_down_in_vain(const summary& own, const summary& other) const;
-  [[nodiscard]] bool may_recount(const summary& own, const summary& other) const;
-  [[nodiscard]] bool has_news(const summary& other) const;
-  [[nodiscard]] bool has_miscounted(const summary& own, const summary& other) const;
   [[nodiscard]] bool needs_new_epoch(const summary& own, const summary& other) const;
   [[nodiscard]] step compare_with(const summary& own, const summary& other) const;
-  [[nodiscard]] step count(const summary& own, answers others) const;
+
+  struct tally {
+    step result;
+    bool covers = false;  // one of the counted members has each acknowledged write
+  };
+  static bool is_confirmed(const summary& own, answers others, const claim& wanted);
+  [[nodiscard]] bool is_handover(const summary& own, answers others) const;
+  [[nodiscard]] tally count_seats(const summary& own, answers others, const roster& among) const;
+  [[nodiscard]] tally count_names(const summary& own, answers others) const;
+  [[nodiscard]] tally count(const summary& own, answers others) const;
   [[nodiscard]] const summary& best_of(const summary& own, answers others, bool forces) const;
   [[nodiscard]] step find_conflict(const summary& own, answers others) const;
   step stand(const summary& own, answers others, bool forces);
@@ -166,7 +193,10 @@ class succession {
   claim bid_;
   bool has_led_ = false;  // so it compares again if it fails
   bool forces_ = false;
+  bool is_renewal_ = false;  // no operator has asked for it
+  bool is_covered_ = false;
   std::vector<summary> surveyed_;  // this node last
+  std::vector<summary> promisers_;
   std::optional<claim> unheard_;
 };
 

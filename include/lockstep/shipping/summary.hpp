@@ -36,13 +36,14 @@ struct history {
   position last_write;     ///< the last record that is no claim; its chain is 0 if it is compacted
   bool is_filled = false;  ///< false: it is empty, or has been and still lacks records, so it counts for no promotion
 
-  /// Whether this log has all writes of `other`, judging by the epochs alone; see summary::has_forked.
-  [[nodiscard]] bool has_writes_of(const history& other) const {
-    const position& wanted = other.last_write;
+  /// Whether this log has the record `wanted` of `other`, judging by the epochs alone; see summary::has_forked.
+  [[nodiscard]] bool has(const position& wanted, const history& other) const {
     if (wanted.index == 0) return last.index != 0 || other.last.index == 0;
     return wanted.index <= last.index && wanted.epoch <= last.epoch && !leaders.contradicts(wanted) &&
            wanted.index <= leaders.last_shared(other.leaders).value_or(wanted.index);
   }
+  /// Whether this log has all writes of `other`, in the same way.
+  [[nodiscard]] bool has_writes_of(const history& other) const { return has(other.last_write, other); }
   /// A key that is greater for the log with the later write. Claims do not count: a leader that took no write has no
   /// better log for it.
   [[nodiscard]] auto rank() const {
@@ -60,9 +61,27 @@ struct leadership {
   index_t replicated = 0;  ///< the last record that any connected follower has
 };
 
+/// What a leader remembers of a follower since it began to lead.
+struct known_follower {
+  seat is;
+  index_t acknowledged = 0;
+  bool is_connected = false;
+};
+
+/// The part of a summary that only nodes exchange which know rules.
+struct summary_details {
+  std::uint64_t directory = 0;     ///< see seat
+  bool holds = false;              ///< it applies only records that are acknowledged
+  bool is_confirmed = false;       ///< it knows that its latest claim is; see group_rule
+  position kept;                   ///< its last write that a client may have seen
+  bool has_older_members = false;  ///< its group may have a member that knows no rules
+  std::vector<known_follower> followers;
+};
+
 /// What a shipping node tells another about its log and its role.
 struct summary {
-  std::uint64_t instance = 0;  ///< drawn at each start. 0: a node of an earlier version, of which little is known
+  /// Drawn at each start; even if the node knows rules. 0: a node of 0.3.0 or earlier, of which little is known.
+  std::uint64_t instance = 0;
   std::string name;
   std::string address;  ///< empty: it cannot be called
   phase is = phase::following;
@@ -75,9 +94,18 @@ struct summary {
   std::uint64_t leader_instance = 0;  ///< if it has one
   std::string referral;               ///< of a deposed leader: where its successor is
   lost_writes rule = lost_writes::kept;
-  std::uint64_t min_followers = 0;
+  std::uint64_t min_followers = 0;            ///< what it would require as the leader
   std::map<std::string, std::string> others;  ///< the members that it knows, and their addresses
+  lockstep::detail::trailing<summary_details> details{};
 
+  /// See summary_details::kept.
+  [[nodiscard]] const position& kept() const noexcept { return details ? details->kept : log.last_write; }
+  /// See summary_details::holds.
+  [[nodiscard]] bool holds() const noexcept { return details && details->holds; }
+  /// Whether its leader acknowledges by options that no record holds, as releases up to 0.4.0 do.
+  [[nodiscard]] bool goes_by_options() const noexcept {
+    return !latest().rule && (!details || details->has_older_members);
+  }
   /// The last claim in the node's log.
   [[nodiscard]] const claim& latest() const noexcept { return log.leaders.latest; }
   /// The node's promise if that has a later epoch than latest(), otherwise latest().

@@ -145,12 +145,12 @@ class checker {
     if (found && is_in_journal(found->is)) check_alarms(asked, got, found);
   }
 
-  /// Only a leader with followers, or one that acknowledges alone, may show a write that then vanishes.
+  /// Only a leader that acknowledges alone may show a write that then vanishes.
   void read_stale(const raft::answer_at<page>& got) {
     if (got.answer.newest.empty()) return;
     const applied_write& it = find(got.answer.newest.back(), "a stale read");
     if (got.index < it.is.index) fail("a stale read has an index before " + in_words(it.is));
-    if (kind_ != engine::shipping && !it.is_exposed) (void)keep(it.is, "a stale read");
+    if (!it.is_exposed) (void)keep(it.is, "a stale read");
   }
 
   void watched(watch_position& at, const raft::watched<entry>& next) {
@@ -248,7 +248,7 @@ class checker {
   void require_last_leader(const moment& asked, const reign& by) const {
     for (std::size_t at = by.number; at != all_.reigns.size(); ++at) {
       const reign& later = all_.reigns[at];
-      if (later.has_led && later.term > by.term && later.began_at < asked.at)
+      if (later.has_led && later.of != by.of && later.term > by.term && later.began_at < asked.at)
         fail("n" + std::to_string(by.of) + " has served a read after n" + std::to_string(later.of) + " took over");
     }
   }

@@ -5,7 +5,6 @@
 #include "../../support/gateway.hpp"
 #include "checker.hpp"
 #include "machine.hpp"
-#include "open_faults.hpp"
 
 #include <deque>
 
@@ -25,12 +24,11 @@ struct burst_outcome {
 
 class clients {
  public:
-  clients(sim::simulation& run, checker& by, lineage& known, engine kind)
+  clients(sim::simulation& run, checker& by, lineage& known)
       : has_short_sessions(run.random("sessions").chance(0.3)),
         run_(run),
         checker_(by),
         known_(known),
-        kind_(kind),
         bulk_(&run.in().add_node("bulk")),
         holder_(&run.in().add_node("holder")) {
     if (run.random("gateway").chance(0.25)) {
@@ -306,9 +304,7 @@ class clients {
       is_stale ? checker_.read_stale(got) : checker_.read(asked, got.answer);
       if (got.answer.newest.empty()) co_return;
       note_service(self, got.answer.newest.back());
-      const bool may_vanish =
-          is_stale && kind_ == engine::shipping && !known_.find(got.answer.newest.back().chain)->is_exposed;
-      if (!may_vanish || open_fault_of(run_.seed()) == open_fault::watch_from_stale_read) reads.push_back(got);
+      reads.push_back(got);
     } catch (const raft::call_error& error) {
       self.error = error.what();
     }
@@ -317,7 +313,6 @@ class clients {
   sim::simulation& run_;
   checker& checker_;
   lineage& known_;
-  const engine kind_;
   sim::node* const bulk_;
   sim::node* const holder_;
   std::optional<test::gateway> gateway_;

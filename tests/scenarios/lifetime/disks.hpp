@@ -27,7 +27,8 @@ inline void leave_laggards(site& in) {
   in.pass(lag);
 }
 
-/// Ends the faults, and waits until the other members know of each other. A deposed leader has then stepped down.
+/// Ends the faults, and waits until the other members know of each other. A deposed leader has then stepped down,
+/// unless it needs followers: an emptied member must not count for that one.
 inline void reach_others(site& in, const machine& but) {
   in.calm();
   in.insist("the members do not meet", [&]() -> std::string {
@@ -37,7 +38,7 @@ inline void reach_others(site& in, const machine& but) {
       if (!each->is_up()) return each->host.name + " is down: " + each->last_trouble;
       terms.insert(each->view().term);
     }
-    return terms.size() > 1 && in.open != open_fault::hasty_lost_disk ? "the terms differ" : "";
+    return terms.size() > 1 && (in.kind != engine::shipping || in.acknowledges_alone()) ? "the terms differ" : "";
   });
 }
 
@@ -68,7 +69,8 @@ inline void empty_disk(site& in) {
   in.await_health();  // on its own it would found a second group
 }
 
-/// The member has forgotten acknowledgements, and cannot know that. So no fault may happen until it has caught up.
+/// The member has forgotten acknowledgements, and cannot know that. So no fault may happen until it has caught up; or,
+/// if a leader needs its followers, until it has met the others.
 inline void start_older_copy(site& in) {
   if (!in.last_image) in.last_image = image_of(in.any_or_leader());
   const image old = *in.last_image;
@@ -83,10 +85,13 @@ inline void start_older_copy(site& in) {
     return &other != &it && other.is_up() && other.member().log().acked().index > old.last.index;
   };
   if (in.acknowledges_alone() && in.those(has_more).empty()) return in.start(it);  // no member could tell of the loss
-  const bool is_hasty =
-      in.open == open_fault::hasty_lost_disk && in.kind == engine::shipping && !in.acknowledges_alone();
+  const bool is_hasty = in.kind == engine::shipping && !in.acknowledges_alone();
   set_back(in, it, old, /*cannot_know=*/!is_hasty);
-  if (is_hasty) return start_beside_others(in, it);
+  if (is_hasty) {
+    start_beside_others(in, it);
+    const auto has_met = [&it] { return it.is_up() && (it.leads() || it.claim().has_met_group); };
+    return in.insist("a member on an older copy meets no other", [&] { return has_met() ? "" : "it is alone"; });
+  }
   in.start(it);
   in.await_health();
   in.last_image = image_of(in.any_or_leader());

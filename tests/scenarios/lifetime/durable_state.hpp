@@ -24,13 +24,14 @@ class durable_state {
 
   /// A record that a snapshot has replaced counts.
   [[nodiscard]] bool has(const position& record) { return !log().must_hold(record); }
+  [[nodiscard]] epoch_t last_epoch() { return log().last_durable().value_or(position()).epoch; }
   [[nodiscard]] bool is_corrupt() { return !log().last_durable(); }
 
   /// @param of_election  the sequencer's elector keeps promises of its own.
   [[nodiscard]] promise promised(bool of_election = false) {
     if (kind_ == engine::raft) return hard_state(directory_);
     if (kind_ == engine::sequencer) return hard_state(directory_ + (of_election ? "/election" : "/order"));
-    promise found{log().last_durable().value_or(position()).epoch};
+    promise found{last_epoch()};
     const auto bytes = disk_.bytes(directory_ + "/role", sim::view::durable);
     if (!bytes || bytes->size() < 8) return found;
     const auto role = read_value<shipping::detail::role>(bytes_view(*bytes).subspan(8));

@@ -23,7 +23,9 @@ struct reign {
   duration began_at{};
   bool has_led = false;  ///< a promoted member takes no writes until enough followers have connected
   bool is_forced = false;
-  bool acknowledges_alone = false;
+  bool acknowledges_alone = false;  ///< or it was promoted by the rule of a leader that did
+  bool exposes_writes = false;      ///< it acknowledges alone
+  epoch_t promoted_in = 0;          ///< under shipping, where a leader begins further terms by itself
   /// What the leader, and each member that it surely reached, had applied when the lead was sought.
   std::vector<const applied_write*> within_reach;
   std::optional<std::string> answer;  ///< the first that the operator got for its promotion
@@ -78,6 +80,7 @@ class lineage {
     }
     return found;
   }
+  [[nodiscard]] bool is_of_this_era(const reign& it) const { return it.number > reigns_before_era_; }
   /// The terms begin anew.
   void begin_era() {
     ++era;

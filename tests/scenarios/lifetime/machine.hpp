@@ -4,6 +4,8 @@
 #include "durable_state.hpp"
 #include "lineage.hpp"
 
+#include "lockstep/shipping/lineage.hpp"
+
 namespace lockstep::scenarios::lifetime_scenario {
 
 inline constexpr const char* cluster_name = "office";
@@ -40,12 +42,20 @@ class machine final : public life::machine, clerk {
     duration sealed_at{};
     unsigned restored_version = 0;  ///< of the last snapshot that the member has loaded
   };
+  /// Under shipping: the last claim in its log, which has the rule by which it would count.
+  struct last_claim : shipping::claim {
+    bool is_confirmed = true;
+    bool has_met_group = false;  ///< since its start: it follows, or has learned that it does not count
+
+    [[nodiscard]] std::size_t min_followers() const { return rule ? rule->now.min_followers : 0; }
+  };
   struct observer {
     std::function<void(machine&)> opened;  ///< called just before is_up() becomes true
     std::function<void(machine&, const entry&, const raft::context&)> applied;
     std::function<void(machine&, const entry*)> restored;
     std::function<void(machine&, raft::session_id)> ended;
     std::function<void(unsigned version)> upgraded;
+    std::function<void(node_id)> reads;
   };
 
   machine(sim::simulation& run, const settings& with, const observer& told, node_id its_id)
@@ -68,6 +78,17 @@ class machine final : public life::machine, clerk {
 
   /// @pre is_up()
   [[nodiscard]] office& state() const { return *state_; }
+  /// That of a member that is down is the last one that was seen.
+  [[nodiscard]] const last_claim& claim() {
+    if (is_up() && read_claim_) claim_ = read_claim_();
+    return claim_;
+  }
+  /// Call it after the scenario has changed the member's files.
+  void forget_claim() { claim_ = {}; }
+  [[nodiscard]] bool acknowledges_alone() {
+    return settings_.kind == engine::shipping ? claim().min_followers() == 0
+                                              : its_rule.acknowledges_alone(settings_.kind);
+  }
   /// Whether its log may have more than `durable` finds.
   [[nodiscard]] bool is_obscured() { return past.hides_damage || (past.is_damaged && durable.is_corrupt()); }
   [[nodiscard]] bool has_moved() const { return where != address_of(id, false); }
@@ -111,6 +132,7 @@ class machine final : public life::machine, clerk {
   void has_upgraded() override { observer_.upgraded(state_->read(look{0}).version); }
   void has_ended(raft::session_id gone) override { observer_.ended(*this, gone); }
   void sign(page& answer) const override {
+    observer_.reads(id);
     answer.served_by = id;
     answer.reign = newest_reign;
   }
@@ -118,6 +140,8 @@ class machine final : public life::machine, clerk {
   const settings& settings_;
   const observer& observer_;
   office* state_ = nullptr;
+  std::function<last_claim()> read_claim_;
+  last_claim claim_;
 };
 
 }  // namespace lockstep::scenarios::lifetime_scenario

@@ -28,12 +28,14 @@ class promises {
     applied_write& it = check_.applied(made, on.host.name);
     files_[on.id].applied = &it;
     if (!it.by) {
+      if (in_.kind == engine::shipping && on.leads()) look_at(on);
       it.at = {now.at.epoch, replicated::detail::crash_note::record(), now.at.chain};
       it.by = known_.reign_of(now.at.epoch, on.id);
+      const bool is_seen = it.by && in_.kind == engine::shipping;
       if (!it.by) it.by = &known_.begin_reign(on.id, now.at.epoch);  // of the group before a recovery
-      it.is_exposed = at(it.by->of).its_rule.acknowledges_alone(in_.kind);
+      it.is_exposed = is_seen ? it.by->exposes_writes : at(it.by->of).acknowledges_alone();
     }
-    if (on.is_up() && (in_.kind != engine::shipping || on.leads())) require_stored(it, on);
+    if (on.is_up()) require_stored(it, on);
   }
   void restored(const machine& on, const entry* newest) {
     files_[on.id].applied = newest ? known_.find(newest->chain) : nullptr;
@@ -42,6 +44,7 @@ class promises {
   /// @param is_promoted  it leads, although it takes no writes until its followers connect.
   void look_at(machine& it, bool is_promoted = false) {
     note_rivals();
+    if (in_.kind == engine::shipping && it.is_up()) look_at_claim(it);
     const duration leaderless_since = std::min(leaderless_since_, in_.now());
     leaderless_since_ = in_.leader() ? duration::max() : leaderless_since;
     const bool leads = it.leads() || is_promoted;
@@ -57,16 +60,29 @@ class promises {
       if (in_.kind == engine::shipping && !is_promoted) require_comparison(it, term);
       return;
     }
+    const reign* const own =
+        it.newest_reign > files_[it.id].forgotten_reign ? &known_.reigns[it.newest_reign - 1] : nullptr;
     reign& begun = known_.begin_reign(it.id, term);
     begun.began_at = in_.now();
     begun.has_led = it.leads();
     it.newest_reign = begun.number;
-    begun.acknowledges_alone = it.its_rule.acknowledges_alone(in_.kind);
-    const std::optional<bid> sought =
-        in_.kind == engine::sequencer ? bids_.at(term) : std::exchange(files_[it.id].promotion, std::nullopt);
-    begun.is_forced = (sought && sought->is_forced) || in_.now() < files_[it.id].forced_until;
-    if (sought) note_reach(begun, *sought);
-    if (!begun.is_forced && (!sought || sought->by == it.its_rule)) require_quorum(it, term);
+    begun.acknowledges_alone = begun.exposes_writes = it.acknowledges_alone();
+    begun.promoted_in = it.claim().promoted_in();
+    if (in_.kind == engine::shipping && own && known_.is_of_this_era(*own) && own->promoted_in == begun.promoted_in) {
+      begun.sought_at = own->sought_at;
+      begun.answer = own->answer;
+      begun.within_reach = {files_[it.id].applied};
+      begun.is_forced = own->is_forced && !own->has_led;
+      if (is_first_since_start) require_comparison(it, term);
+    } else {
+      const std::optional<bid> sought =
+          in_.kind == engine::sequencer ? bids_.at(term) : std::exchange(files_[it.id].promotion, std::nullopt);
+      begun.is_forced = (sought && sought->is_forced) || in_.now() < files_[it.id].forced_until;
+      if (files_[it.id].found_no_followers) begun.acknowledges_alone = true;
+      if (sought) note_reach(begun, *sought);
+      if (in_.kind != engine::shipping && !begun.is_forced && (!sought || sought->by == it.its_rule))
+        require_quorum(it, term);
+    }
     note_rivals();
     excuse_old_record(leaderless_since);
   }
@@ -87,14 +103,16 @@ class promises {
     its.promotion->is_forced = true;
     its.forced_until = in_.now() + limit;  // the client may repeat it
   }
-  /// @param believes_repeats  otherwise an empty answer does not count if the member has restarted since its promotion.
-  void has_promoted(machine& it, const std::string& loss, bool believes_repeats) {
+  void has_promoted(machine& it, const std::string& loss) {
     look_at(it, /*is_promoted=*/true);
     if (it.newest_reign == 0) return;
     reign& its = known_.reigns.at(it.newest_reign - 1);
-    const bool is_repeat = loss.empty() && it.up_since >= its.sought_at;
-    if (!its.answer && (believes_repeats || !is_repeat)) its.answer = loss;
+    if (its.promoted_in != it.claim().promoted_in()) return;  // it has been promoted again since
+    if (its.answer && its.answer != loss) fail("a repeated promotion has another answer: " + loss);
+    its.answer = loss;
   }
+  /// The operator promotes no member that a forced change has named, until that one has followed again.
+  [[nodiscard]] bool is_overruled(machine& it) { return files_[it.id].overruled_in > it.claim().epoch; }
 
   /// Enough members that have lost nothing must get their promotion, unless two histories are in conflict.
   void was_refused(machine& it, duration asked_at, const std::string& why) {
@@ -107,8 +125,12 @@ class promises {
     const bool is_alone = in_.now() - asked_at < 10s && promotions_end_ < asked_at - 20s;
     // A sync that was doomed long ago may be the first after an idle time.
     const bool has_failed_sync = why.find(std::make_error_code(std::errc::io_error).message()) != std::string::npos;
-    if (is_alone && !has_failed_sync && able.contains(it.id) && able.size() >= in_.deciders() &&
-        why.find("two histories") == std::string::npos)
+    const auto has_other_rule = [&](node_id id) {
+      return at(id).claim().epoch >= it.claim().epoch && !is_in_force(at(id).claim(), in_);
+    };
+    if (is_alone && !has_failed_sync && it.claim().database != 0 &&
+        std::none_of(in_.member_ids.begin(), in_.member_ids.end(), has_other_rule) && able.contains(it.id) &&
+        able.size() >= in_.deciders() && why.find("two histories") == std::string::npos)
       fail("a promotion was refused although " + names(able) + " could take part: " + why);
     promotions_end_ = in_.now();
   }
@@ -123,6 +145,12 @@ class promises {
     if (!it.is_up()) its.forgotten_reign = it.newest_reign;
     if (cannot_know) its.stored = nullptr;
     it.durable.forget();
+    it.forget_claim();
+  }
+  /// Whether the claim has the operator's options and list, and is known to be confirmed.
+  static bool is_in_force(const machine::last_claim& it, const life::site& in) {
+    if (it.min_followers() != in.wanted.min_followers || !it.is_confirmed) return false;
+    return it.min_followers() == 0 || ids_in(it.rule->now) == in.member_ids;
   }
   /// The writes that no member has any more may be lost.
   void note_orphans() {
@@ -136,7 +164,10 @@ class promises {
     known_.begin_era();
     files_.clear();
     bids_.clear();
-    for (machine& each : all_) each.durable.forget();
+    for (machine& each : all_) {
+      each.durable.forget();
+      each.forget_claim();
+    }
   }
 
  private:
@@ -157,9 +188,39 @@ class promises {
     duration changed_at{};
     std::optional<bid> promotion;
     duration forced_until{};
+    epoch_t checked_promotion = 0;
+    bool found_no_followers = false;  ///< its last promotion went by a rule without min_followers
+    epoch_t overruled_in = 0;
   };
 
   machine& at(node_id id) { return all_.at(id - 1); }
+
+  static node_id id_of(const std::string& name) { return std::stoull(name.substr(name.rfind(' '))); }
+  static std::set<node_id> ids_in(const shipping::roster& all) {
+    std::set<node_id> ids;
+    for (const shipping::seat& each : all.seats) ids.insert(id_of(each.name));
+    return ids;
+  }
+
+  // A promotion is judged when its claim appears, because its leader may soon change the rule.
+  void look_at_claim(machine& it) {
+    const machine::last_claim now = it.claim();
+    if (now.database == 0 || id_of(now.leader) != it.id) return;
+    for (std::size_t at = 0; now.rule && at != now.rule->overruled.size(); ++at)
+      files_[id_of(now.rule->overruled[at])].overruled_in = now.epoch;
+    file& its = files_[it.id];
+    if (now.promoted_in() != now.epoch || now.epoch <= its.checked_promotion) return;
+    its.checked_promotion = now.epoch;
+    its.found_no_followers = now.min_followers() == 0;
+    const bool is_forced = (its.promotion && its.promotion->is_forced) || in_.now() < its.forced_until;
+    if (its.found_no_followers || is_forced || now.epoch == 1 || it.up_since == in_.now()) return;
+    require_quorum(it, now.epoch);
+    const auto may_explain_loss = [this](node_id id) {
+      return at(id).claim().min_followers() == 0 || files_[id].changed_at + 60s > in_.now();
+    };
+    if (now.lossy_epoch() == now.epoch && std::none_of(in_.member_ids.begin(), in_.member_ids.end(), may_explain_loss))
+      fail(it.host.name + " has warned of a loss after a harmless failover: " + now.rule->from.loss);
+  }
 
   // A leader continues from the time of its last record, however long that was on its way.
   void excuse_old_record(duration leaderless_since) {
@@ -202,7 +263,9 @@ class promises {
     const duration since = sought.at - 3s;  // the members have connected by then
     const machine& leader = at(begun.of);
     for (const auto& [id, applied] : sought.applied) {
-      const bool agrees = at(id).its_rule == leader.its_rule && at(id).listed == leader.listed;
+      const bool agrees = in_.kind == engine::shipping
+                              ? leader.listed.contains(id) && at(id).listed.contains(leader.id)
+                              : at(id).its_rule == leader.its_rule && at(id).listed == leader.listed;
       const bool is_reached = !begun.is_forced && agrees && is_steady(leader, since) && is_steady(at(id), since);
       if (files_[id].changed_at < sought.at && (id == begun.of || is_reached)) begun.within_reach.push_back(applied);
     }
@@ -222,7 +285,7 @@ class promises {
     bool is_one_short = false;
     bool is_least = false;
   };
-  weight weigh(const std::set<node_id>& some, const machine& by) const {
+  weight weigh(const std::set<node_id>& some, machine& by) const {
     std::ptrdiff_t spare = PTRDIFF_MAX;
     const auto count = [&](const auto& ids, std::size_t needed) {
       const auto present = std::count_if(ids.begin(), ids.end(), [&some](node_id id) { return some.contains(id); });
@@ -231,10 +294,16 @@ class promises {
     if (in_.kind == engine::raft) {
       const auto voters = by.status().core.members.voters;
       for (const auto* half : {&voters.incoming, &voters.outgoing}) count(*half, half->size() / 2 + 1);
-    } else {
+    } else if (in_.kind == engine::sequencer) {
       std::vector<node_id> ids;
       for (const auto& each : by.listed) ids.push_back(each.first);
-      count(ids, in_.kind == engine::sequencer ? ids.size() / 2 + 1 : ids.size() - by.its_rule.min_followers);
+      count(ids, ids.size() / 2 + 1);
+    } else {
+      const machine::last_claim& last = by.claim();
+      std::vector<shipping::roster> all = last.is_confirmed ? std::vector<shipping::roster>() : last.rule->before;
+      if (last.min_followers() != 0) all.push_back(last.rule->now);
+      for (const shipping::roster& each : all)
+        count(ids_in(each), each.seats.size() - std::min(each.min_followers, each.seats.size() - 1));
     }
     return {spare >= 0, spare == -1, spare == 0};
   }
@@ -246,7 +315,7 @@ class promises {
   }
 
   // Each set of members that could choose the next leader must have the write on a disk.
-  void require_stored(applied_write& it, const machine& by) {
+  void require_stored(applied_write& it, machine& by) {
     if (it.is_exposed || it.is_excused || (in_.kind == engine::raft && !by.is_up()) ||
         std::exchange(it.is_checked, true))
       return;
@@ -260,23 +329,28 @@ class promises {
         lacking.insert(each.id);
       }
     }
-    const auto judge = [&](const machine& successor) {
-      const weight found = weigh(lacking, successor);
+    const auto judge = [&](const std::set<node_id>& some, machine& successor) {
+      const weight found = weigh(some, successor);
       if (found.decides)
-        fail(in_words(it.is) + " is committed, but " + names(lacking) + " could choose a leader without it");
-      if (found.is_one_short && !lacking.empty()) note_decision(in_.run, safety_rule::fewest_copies);
+        fail(in_words(it.is) + " is committed, but " + names(some) + " could choose a leader without it");
+      if (found.is_one_short && !some.empty()) note_decision(in_.run, safety_rule::fewest_copies);
     };
-    judge(by);
+    if (in_.kind != engine::shipping) return judge(lacking, by);
+    // A successor goes by the newest claim that it finds. Without min_followers in that, it warns.
+    // A member may have stopped before its last claim was seen.
+    std::erase_if(
+        lacking, [this](node_id id) { return !at(id).is_up() && at(id).durable.last_epoch() != at(id).claim().epoch; });
     for (const node_id id : lacking) {
-      if (in_.kind == engine::shipping && at(id).its_rule == by.its_rule) judge(at(id));
+      std::set<node_id> no_newer = lacking;
+      std::erase_if(no_newer, [&](node_id other) { return at(other).claim().outranks(at(id).claim()); });
+      if (!at(id).acknowledges_alone() && !is_overruled(at(id))) judge(no_newer, at(id));
     }
   }
 
   // Enough members that have lost nothing must have their promises on their disks.
-  void require_quorum(const machine& leader, epoch_t term) {
-    const rule& by = leader.its_rule;
-    const bool needs_logs = !by.acknowledges_alone(in_.kind);
-    if (in_.kind == engine::shipping ? !needs_logs || term == 1 : !needs_logs && !by.majority_gate) return;
+  void require_quorum(machine& leader, epoch_t term) {
+    const bool needs_logs = !leader.acknowledges_alone();
+    if (!needs_logs && !leader.its_rule.majority_gate) return;
     if (weigh({leader.id}, leader).decides) return;  // it may say so while its own promise is being written
     std::set<node_id> promised, counted;
     for (machine& each : all_) {

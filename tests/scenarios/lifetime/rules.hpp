@@ -54,9 +54,37 @@ inline void roll_out_edit(site& in) {
   for (machine* each : all) {
     if (!stops_all && each->is_on() && each->leads() && in.random.chance(0.6)) continue;
     in.restart(*each);
-    each->troubled_until = std::max(each->troubled_until, in.now());  // the members with old options refuse it
+    each->troubled_until = std::max(each->troubled_until, in.now());  // members with old options may refuse it
     in.dawdle(stops_all ? 5s : 2s);
   }
+}
+
+/// The change is forced if members are held back, so the operator makes it at the one leader, and sees it through. That
+/// leader may be the successor of one that has just failed.
+inline void lower_min_followers(site& in, const rule& next) {
+  in.secure();
+  machine* leader = &in.at(in.leader()->id);
+  machine* const failed = in.deciders() < in.member_ids.size() && in.random.chance(0.3) ? leader : nullptr;
+  if (!failed && in.random.chance(0.6)) life::hold_back(in, 10s + up_to(in.random, 20s));
+  in.dawdle(3s);
+  set_rule(in, next);
+  if (failed) {
+    in.stop(*failed);
+    leader = &in.at(life::by_unfitness(in, *failed).front()->id);
+  }
+  in.may_need_promotion = false;
+  in.restart(*leader);
+  if (failed) in.insist("the survivor is not promoted", [&] { return in.transfer(*leader); });
+  const auto has_lowered = [&] {
+    return leader->is_up() && leader->claim().min_followers() == next.min_followers && leader->claim().is_confirmed;
+  };
+  if (!in.run.in().run_until(has_lowered, 120s)) in.give_up("min_followers is not lowered");
+  for (machine* each : in.members()) {
+    if (each == failed) in.calm();
+    if (each != leader) in.restart(*each);
+    in.dawdle(2s);
+  }
+  if (failed) in.await_health();  // cut off, it would force the same change
 }
 
 inline void edit_rule(site& in) {
@@ -64,24 +92,47 @@ inline void edit_rule(site& in) {
   for (int draws = 0; draws != 8 && next == in.wanted; ++draws) next = draw_rule(in);
   const bool turns_off = in.kind == engine::sequencer &&
                          (next.majority_gate < in.wanted.majority_gate || next.quorum_acks < in.wanted.quorum_acks);
-  const bool keeps_running =
-      in.kind == engine::sequencer ? !turns_off && in.random.chance(0.7) : in.open == open_fault::running_edit_of_rule;
-  if (!keeps_running) {
+  if (turns_off || in.random.chance(0.3)) {
     stop_for_edit(in);
     set_rule(in, next);
     return resume_after_edit(in);
   }
-  if (in.random.chance(0.6)) life::hold_back(in, 10s + up_to(in.random, 20s));
-  in.dawdle(3s);
-  set_rule(in, next);
-  roll_out_edit(in);
+  if (next.min_followers < in.wanted.min_followers) {
+    lower_min_followers(in, next);
+  } else {
+    if (in.random.chance(0.6)) life::hold_back(in, 10s + up_to(in.random, 20s));
+    in.dawdle(3s);
+    set_rule(in, next);
+    roll_out_edit(in);
+  }
+  if (in.kind == engine::shipping) in.has_lost_disk = true;  // until the new rule holds, the group cannot afford that
 }
 
-/// The sequencer's manual has the steps. Under shipping the operator only adds members, each with the next id.
+/// The member with the last id leaves for good, and keeps its disk until the others have stored that.
+inline void retire_last(site& in) {
+  in.secure();
+  machine& gone = in.at(in.member_ids.size());
+  if (gone.leads()) in.insist("no member takes over", [&in] { return in.transfer(in.at(1)); });
+  in.await_health();
+  in.stop(gone);
+  in.member_ids.erase(gone.id);
+  in.voter_ids = in.member_ids;
+  in.founders = addresses_of(in, in.member_ids);
+  in.last_image.reset();
+  if (in.random.chance(0.5)) life::hold_back(in, up_to(in.random, 20s));
+  roll_out_edit(in);
+  in.await_health();
+  in.wipe(gone);
+  gone.listed.clear();
+}
+
+/// The sequencer's manual has the steps. Under shipping a new member gets the next id.
 inline void edit_list(site& in) {
-  const bool is_running = in.open == open_fault::running_edit_of_list && in.kind == engine::shipping;
-  is_running ? life::hold_back(in, up_to(in.random, 20s)) : stop_for_edit(in);
   const std::size_t count = in.member_ids.size();
+  const bool can_shrink = in.kind == engine::shipping && count > in.wanted.min_followers + 1;
+  if (can_shrink && (count == 5 || in.random.chance(0.3))) return retire_last(in);
+  const bool is_running = in.kind == engine::shipping && in.random.chance(0.8);
+  is_running ? life::hold_back(in, up_to(in.random, 20s)) : stop_for_edit(in);
   if (in.kind == engine::shipping) {
     in.member_ids.insert(count + 1);
   } else if (count == 5 || (count > 1 && in.random.chance(0.4))) {
@@ -97,7 +148,10 @@ inline void edit_list(site& in) {
   for (machine* each : in.members()) {
     if (!each->past.is_used) each->code = in.current;
   }
-  is_running ? roll_out_edit(in) : resume_after_edit(in);
+  if (!is_running) return resume_after_edit(in);
+  if (in.random.chance(0.7)) in.start(in.at(count + 1));
+  roll_out_edit(in);
+  in.has_lost_disk = true;
 }
 
 /// Some members get other addresses, and all get the new list.
@@ -112,33 +166,40 @@ inline void move_fixed_members(site& in) {
   in.await_health();
 }
 
-/// One member starts with options that the others do not have. It must neither lead nor be ready.
+/// One follower starts with another min_followers. It follows, and the group keeps its rule.
+inline void follow_with_other_rule(site& in) {
+  in.calm();
+  machine& it = in.at(life::by_unfitness(in, *in.leader()).front()->id);
+  it.kill();
+  it.its_rule.min_followers =
+      (in.wanted.min_followers + in.random.between(1, in.member_ids.size() - 1)) % in.member_ids.size();
+  it.lowers_min_followers = in.has_lowered = true;
+  in.start_as_it_is(it);
+  if (!in.run.in().run_until([&it] { return is_ready(it); }, 60s)) in.give_up("a follower's options keep it out");
+  if (it.claim().min_followers() != in.wanted.min_followers) fail("a follower's options have changed the rule");
+  in.restart(it);
+  in.await_health();
+}
+
+/// One member of a sequencer starts with options that the others do not have. It must neither lead nor be ready.
 inline void start_with_other_rule(site& in) {
+  if (in.kind == engine::shipping) return follow_with_other_rule(in);
   in.calm();
   in.pass(1s);  // a new member has stored its options by then
-  machine& it =
-      in.kind == engine::shipping ? in.at(life::by_unfitness(in, *in.leader()).front()->id) : *in.members().front();
+  machine& it = *in.members().front();
   it.kill();
-  if (in.kind == engine::shipping) {
-    it.its_rule.min_followers =
-        (in.wanted.min_followers + in.random.between(1, in.member_ids.size() - 1)) % in.member_ids.size();
-    it.lowers_min_followers = true;
+  if (in.random.chance(0.5)) {
+    it.its_rule.majority_gate = it.its_rule.quorum_acks = false;
   } else {
-    if (in.random.chance(0.5)) {
-      it.its_rule.majority_gate = it.its_rule.quorum_acks = false;
-    } else {
-      it.listed.emplace(machine_count + 1, "n1:4");
-    }
-    require_refusal(in, it, "was written with", "a directory is used with other guarantees");
-    if (in.random.chance(0.5)) it.erase(it.directory + "/order/guarantees");
+    it.listed.emplace(machine_count + 1, "n1:4");
   }
-  if (in.kind == engine::shipping || it.host.storage.exists(it.directory + "/order/guarantees")) in.wipe(it);
+  require_refusal(in, it, "was written with", "a directory is used with other guarantees");
+  if (in.random.chance(0.5)) it.erase(it.directory + "/order/guarantees");
+  if (it.host.storage.exists(it.directory + "/order/guarantees")) in.wipe(it);
   in.start_as_it_is(it);
-  if (in.run.in().run_until([&it] { return it.leads(); }, in.kind == engine::shipping ? 3s : 13s) || is_ready(it))
+  if (in.run.in().run_until([&it] { return it.leads(); }, 13s) || is_ready(it))
     in.give_up("a member with other guarantees leads, or is ready");
-  if (in.kind == engine::shipping && in.transfer(it).empty()) fail("a member with another min_followers was promoted");
   it.kill();
-  if (in.kind == engine::shipping) in.wipe(it);
   in.start(it);
   in.await_health();
 }

@@ -28,10 +28,9 @@ class site final : public life::site {
   site(sim::simulation& of, settings drawn)
       : life::site(of, drawn.kind, cluster_name),
         with(std::move(drawn)),
-        open(open_fault_of(of.seed())),
         check(of, kind, known),
         made(*this, all_, known, check),
-        users(of, check, known, kind) {
+        users(of, check, known) {
     observe_members();
     for (node_id id = 1; id <= machine_count; ++id) {
       adopt(all_.emplace_back(run, with, observer_, id));
@@ -45,7 +44,6 @@ class site final : public life::site {
   }
 
   const settings with;
-  const open_fault open;
   lineage known;
   checker check;
   promises made;
@@ -156,6 +154,7 @@ class site final : public life::site {
   void await_health() override {
     is_awaiting_health_ = true;
     life::site::await_health();
+    if (kind == engine::shipping) await_rule();
     is_awaiting_health_ = false;
     has_lost_disk = false;
     for (const node_id id : member_ids) check.read_stale({at(id).state().read(look()), UINT64_MAX});
@@ -192,6 +191,19 @@ class site final : public life::site {
   }
 
  private:
+  /// The log of each member must come to hold the options.
+  void await_rule() {
+    const auto lacks_it = [this](node_id id) {
+      return !at(id).is_up() || !promises::is_in_force(at(id).claim(), *this);
+    };
+    if (std::none_of(member_ids.begin(), member_ids.end(), lacks_it)) return;
+    insist("the options do not come into force", [&] {
+      const auto found = std::find_if(member_ids.begin(), member_ids.end(), lacks_it);
+      return found == member_ids.end() ? "" : at(*found).host.name + " has another rule";
+    });
+    life::site::await_health();
+  }
+
   /// The members of a sequencer refuse one with other guarantees. Without any, that one goes on by itself.
   bool may_have_ordered_alone(const machine& it) {
     if (kind != engine::sequencer || it.its_rule.majority_gate || it.its_rule.quorum_acks) return false;
@@ -230,6 +242,9 @@ class site final : public life::site {
       }
     };
     observer_.restored = [this](machine& on, const entry* newest) { made.restored(on, newest); };
+    observer_.reads = [this](node_id id) {  // no event tells that a leader's followers have stored its claim
+      if (kind == engine::shipping && at(id).leads()) made.look_at(at(id));
+    };
     observer_.upgraded = [this](unsigned version) { upgrades[version] = replicated::detail::crash_note::record(); };
     observer_.ended = [this](machine& on, raft::session_id gone) {
       const bool is_final = kind == engine::raft || (on.leads() && on.newest_reign == known.reigns.size());
@@ -257,10 +272,14 @@ class site final : public life::site {
   void has_transferred(life::machine& to, duration asked_at, const raft::group_answer& done) override {
     if (kind != engine::shipping) return;
     if (!done.ok()) return made.was_refused(at(to.id), asked_at, done.message());
-    if (open == open_fault::repeated_promotion && !done.result.empty())
-      return enemy.strike(to, blow::crash, 1ms);  // as if that had cost the operator the answer
-    made.has_promoted(at(to.id), std::string(as_text(done.result.view())), open == open_fault::repeated_promotion);
+    if (to.is_up()) made.has_promoted(at(to.id), std::string(as_text(done.result.view())));
+    if (done.result.empty() || !random.chance(0.2)) return;
+    enemy.strike(to, blow::crash, 1ms);  // as if that had cost the operator the answer
+    run.in().at(now() + 1s, [this, &to] {
+      if (to.leads()) (void)begin_transfer(to);
+    });
   }
+  bool may_promote(life::machine& it) override { return !made.is_overruled(at(it.id)); }
   void has_changed(raft::change_type type, const life::machine& it) override {
     last_image.reset();
     if (random.chance(0.2) && slips("repeat")) (void)try_change(type, it);

@@ -118,7 +118,7 @@ class Members(Test):
             ("above 0", "members", "add", "spare", "localhost:1", "--addr", node.address),
             ("the members connect to", "members", "add", "node-4", "0.0.0.0:1", "--addr", node.address),
             ("give it once", "members", "--addr", node.address, "--addr", node.api),
-            ("not in a cluster", "members", "--addr", self.leader().address),
+            ("not in a cluster", "members", "promote", "node-2", "--addr", self.leader().address),
         ):
             self.assertIn(words, self.cli(*command, code=2))
         node.cli("members", "remove", "node-1", code=3)

@@ -38,7 +38,7 @@
   X(choose_epoch_alone, "succession-choose-epoch-alone", "succession", \
     "A successor takes its epoch from its own log.") \
   X(follow_other_guarantee, "succession-follow-other-guarantee", "succession", \
-    "A member follows a leader with another min_followers.") \
+    "A member goes by its own min_followers, although its log has another.") \
   X(cancelled_cursor_consumes, "log-cancelled-cursor-consumes", "log", \
     "A cursor that is woken and then cancelled still consumes its batch.")
 // clang-format on

@@ -146,7 +146,7 @@ awaitable<void> fixed_engine<Env>::prepare(std::uint64_t tenure) {
     prepared_in_ = tenure;
     was_restored_ = false;
     // On an older disk, a needless record would conflict with the followers' logs.
-    if (ordering_->has_written() && parts_->room().copies() == 1) established_in_ = tenure;
+    if (ordering_->has_written() && ordering_->copies() == 1) established_in_ = tenure;
   }
   is_preparing_ = false;
   notify_changed();
@@ -245,11 +245,13 @@ template <environment Env>
 awaitable<error_code> fixed_engine<Env>::read_barrier(duration limit, bool /*may_refer*/) {
   const time_point deadline = saturating_add(env_.now(), limit);
   const log_role began = ordering_->role();
-  const std::size_t needed = parts_->room().copies() - 1;
+  const std::size_t needed = ordering_->copies() - 1;
   std::optional<typename fixed_rounds<Env>::round> asked;
   if (needed != 0 && began.appends) asked.emplace(peers_, began.term);
+  const auto counts = [this](node_id other) { return ordering_->counts(other); };
   while (leads_in(began.tenure)) {
-    const bool is_confirmed = (!asked || asked->count_loyal() >= needed) && ordering_->role().promised == began.term;
+    const bool is_confirmed =
+        (!asked || asked->count_loyal(counts) >= needed) && ordering_->role().promised == began.term;
     if (is_confirmed && status().is_established) co_return error_code();
     if (env_.now() >= deadline) co_return errc::timed_out;
     (void)co_await changed(deadline);
@@ -325,7 +327,8 @@ awaitable<group_answer> fixed_engine<Env>::operate(std::uint32_t method, bytes_v
   const time_point deadline = saturating_add(env_.now(), limit);
   const gate::holder inside(callers_);
   const node_id leader = ordering_->leader();
-  if (machine_.table->promises_grace() && leader != 0 && leader != id_) {  // it is sending a long record
+  const bool is_sending_long_record = machine_.table->promises_grace() || ordering_->receives_long_record();
+  if (is_sending_long_record && leader != 0 && leader != id_) {
     group_answer done = co_await forward_transfer(leader, arguments, deadline);
     const bool has_answered = done.error != errc::not_leader && done.error != errc::timed_out;
     if (has_answered || has_stopped_ || env_.now() >= deadline) co_return done;
@@ -426,7 +429,7 @@ member_view fixed_engine<Env>::view() {
   std::string why = has_stopped_ ? "this node is closed" : ordering_->not_ready();
   if (why.empty() && now.leader == id_ && !now.is_established) why = "this node begins to lead";
   const group_id group = ordering_->is_just_restored() ? 0 : stable_group(*machine_.table);  // its leader draws one
-  return {id_, group, now.leader == id_, true, now.term, parts_->at().index, std::move(why)};
+  return {id_, group, now.leader == id_, ordering_->counts(id_), now.term, parts_->at().index, std::move(why)};
 }
 
 template <environment Env>

@@ -58,10 +58,12 @@ class fixed_rounds {
       of.epoch_ = epoch;
       of.due_.notify_all();
     }
-    /// How many members have done so.
-    [[nodiscard]] std::size_t count_loyal() const {
+    /// How many of the members for which `counts(id)` holds have done so.
+    template <class Counts>
+    [[nodiscard]] std::size_t count_loyal(const Counts& counts) const {
       std::size_t count = 0;
-      for (const auto& [id, each] : of_.peers_) count += each.round >= number_ && each.promised == epoch_ ? 1 : 0;
+      for (const auto& [id, each] : of_.peers_)
+        count += each.round >= number_ && each.promised == epoch_ && counts(id) ? 1 : 0;
       return count;
     }
 

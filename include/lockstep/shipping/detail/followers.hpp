@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/catchup/source.hpp"
+#include "lockstep/shipping/detail/messages.hpp"
 #include "lockstep/shipping/store.hpp"
 
 namespace lockstep::shipping::detail {
@@ -12,20 +13,26 @@ class followers {
   followers(Env& env, const node_options& options, basic_store<Env>& store, basic_program<Env>& around)
       : env_(env), options_(options), store_(store), program_(around), acks_(env) {}
 
+  /// Called when a follower has named its directory, has caught up, or has gone. `is_older`: one has subscribed without
+  /// doing so.
+  std::function<void(bool is_older)> on_change;
+
   /// Ships the log until the connection ends.
   awaitable<void> serve(std::string name, basic_channel<Env>& to) {
-    const auto mine = std::make_shared<connection>(store_.snapshots(), to.share());
-    if (const auto earlier = std::exchange(connected_[name], mine)) {
-      report(true, "follower " + name + " has connected again; if this repeats, two followers have this id");
-      earlier->channel.abort();
-    }
+    const auto mine = std::make_shared<connection>(store_.snapshots(), to.share(), name);
+    connected_.push_back(mine);
+    if (const connection* const earlier = namesake_of(*mine); earlier && earlier->is.directory == 0) replace(*earlier);
     const std::string& from = to.peer().address;
     report(false, "follower " + name + " has connected" + (name.ends_with(from) ? "" : " from " + from));
     store_.notify();
     source_options shipping = options_.source;
     shipping.scrubber = &store_.scrubber();
-    shipping.awaits_acks = [this] { return needed_ != 0 && confirmed_ < store_.log().last().index; };
-    shipping.on_ack = [this, &name, &of = *mine](const follower_status& now) { on_ack(name, of, now.acked.index); };
+    shipping.awaits_acks = [this, &of = *mine] {  // a new follower's claim is about to come
+      return are_awaited() && (confirmed_ < store_.log().last().index || !counts(of));
+    };
+    shipping.on_ack = [this, &of = *mine](const follower_status& now) { on_ack(of, now.acked.index); };
+    shipping.on_other_frame = [this, &of = *mine](std::uint8_t kind, bytes_view said) { identify(of, kind, said); };
+    if (shipping.ship == visibility::durable) shipping.ships_staged = [this] { return may_ship_staged(); };
     if (const auto awaited = finishing_.find(name); awaited != finishing_.end()) ++awaited->second.reconnections;
     basic_source<Env> source(env_, store_.log(), shipping, mine.get());
     std::string why;
@@ -35,22 +42,21 @@ class followers {
       why = std::string(": ") + failed.what();
     }
     if (mine->awaits_snapshot) store_.snapshots().suspect();
-    const auto listed = connected_.find(name);
-    if (listed == connected_.end() || listed->second != mine) co_return;
-    connected_.erase(listed);
+    if (std::erase(connected_, mine) == 0) co_return;
     const auto is_it = [&name](const auto& each) { return each.first == name; };
     if (std::any_of(options_.rivals.begin(), options_.rivals.end(), is_it)) absent_[name] = mine->acked;
     if (!is_finishing_) report(false, "follower " + name + " has left" + why);
+    on_change(false);
   }
 
   /// Completes when the connected followers have the whole log, or make no progress.
   awaitable<void> let_finish() {
     const index_t last = store_.log().last().index;
     is_finishing_ = true;
-    for (const auto& [name, each] : connected_) finishing_[name].acked = each->acked;
+    for (const auto& each : connected_) finishing_[each->is.name].acked = each->acked;
     co_await wait_for_finishing(last, std::chrono::milliseconds(1200));
-    for (const auto& [name, each] : connected_) {  // a follower that pauses between polls reconnects at once
-      if (finishing_.contains(name)) each->channel.abort();
+    for (const auto& each : connected_) {  // a follower that pauses between polls reconnects at once
+      if (finishing_.contains(each->is.name)) each->channel.abort();
     }
     co_await wait_for_finishing(last, options_.request_timeout);
     for (const auto& [name, its] : finishing_) {
@@ -58,19 +64,45 @@ class followers {
     }
   }
 
-  /// From now until dismiss_all(), the records after `applied` wait for so many followers.
-  void require(std::size_t needed, index_t applied) {
+  /// From now until dismiss_all(), the records that are not applied wait for the log's rule; without one, for so many
+  /// followers. Call it again after each claim.
+  void require(std::size_t needed, seat leader, index_t applied) {
+    if (!std::exchange(is_leading_, true)) confirmed_ = owed_ = 0;
     needed_ = needed;
-    confirmed_ = owed_ = applied;
-    if (needed != 0) store_.hold_after(applied);
+    leader_ = std::move(leader);
+    const bool has_rule = bool(store_.leaders().latest.rule);
+    confirmed_ = std::max(confirmed_, has_rule ? store_.acknowledged() : applied);
+    store_.hold_after(has_rule || needed == 0 ? ~index_t{0} : confirmed_);
+    if (has_rule && store_.holds()) expect(store_.log().last().index);
+    count_acks();
   }
   /// Ends the connections, and the waits for them.
   void dismiss_all() {
-    needed_ = 0;
+    is_leading_ = false;
     store_.hold_after(~index_t{0});
     ++dismissals_;
-    for (const auto& [name, each] : std::exchange(connected_, {})) each->channel.abort();
+    remembered_.clear();
+    for (const auto& each : std::exchange(connected_, {})) each->channel.abort();
     acks_.notify_all();
+  }
+  /// Whether this leader's records wait for followers.
+  [[nodiscard]] bool are_awaited() const { return is_leading_ && (needed_ != 0 || store_.holds()); }
+  /// Tells the followers what is acknowledged. One whose queue is full is told with the next call.
+  void tell(index_t applied) {
+    applied_ = applied;
+    const lineage& leaders = store_.leaders();
+    if (!leaders.latest.rule) return;
+    const progress now{applied, store_.holds()};
+    for (const auto& each : connected_) {
+      const std::optional<progress>& told = each->told;
+      const bool is_news =
+          !told || told->holds != now.holds ||
+          (told->acknowledged < applied && (now.holds || told->acknowledged < leaders.epochs.back().index));
+      if (!is_news || each->is.directory == 0) continue;
+      message_.clear();
+      write_value(message_, now);
+      if (each->channel.try_send(progress_frame, 0, message_.view())) each->told = now;
+    }
   }
 
   /// The followers can fetch the records up to `index`, so their silence counts from now on.
@@ -79,13 +111,13 @@ class followers {
     owed_ = std::max(owed_, index);
   }
   /// Whether records wait for followers that have made no progress for the request_timeout.
-  [[nodiscard]] bool are_silent() const { return needed_ != 0 && owed_ > confirmed_ && env_.now() >= silent_at(); }
+  [[nodiscard]] bool are_silent() const { return are_awaited() && owed_ > confirmed_ && env_.now() >= silent_at(); }
   /// @return whether the required followers have acknowledged the record before the deadline, their silence, and the
   ///   next dismissal.
   awaitable<bool> acknowledge(index_t index, time_point deadline) {
     const std::uint64_t dismissals = dismissals_;
     expect(index);
-    while (dismissals == dismissals_ && needed_ != 0 && confirmed_ < index) {
+    while (dismissals == dismissals_ && are_awaited() && confirmed_ < index) {
       const time_point end = std::min(deadline, silent_at());
       if (env_.now() >= end) break;
       (void)co_await acks_.wait(end);
@@ -95,7 +127,7 @@ class followers {
   /// Waits for the same, until the followers have been silent for `silence`.
   awaitable<void> drain(index_t index, duration silence) {
     const std::uint64_t dismissals = dismissals_;
-    for (expect(index); dismissals == dismissals_ && needed_ != 0 && confirmed_ < index;) {
+    for (expect(index); dismissals == dismissals_ && are_awaited() && confirmed_ < index;) {
       const time_point end = saturating_add(progressed_at(), silence);
       if (env_.now() >= end) break;
       (void)co_await acks_.wait(end);
@@ -103,9 +135,9 @@ class followers {
   }
   /// The last progress towards the next acknowledgement that writes wait for.
   [[nodiscard]] time_point progressed_at() const {
-    if (needed_ == 0 || owed_ <= confirmed_) return {};
+    if (!is_leading_ || owed_ <= confirmed_) return {};
     time_point last = moved_at_;
-    for (const auto& [name, each] : connected_) {
+    for (const auto& each : connected_) {
       if (each->acked <= confirmed_) last = std::max(last, each->channel.flowed_at());
     }
     return last;
@@ -115,8 +147,8 @@ class followers {
   /// The last record that so many of the connected followers have.
   [[nodiscard]] index_t acknowledged_by(std::size_t many) const {
     index_t last = 0;
-    for (const auto& [name, one] : connected_) {
-      const auto has_it = [index = one->acked](const auto& each) { return each.second->acked >= index; };
+    for (const auto& one : connected_) {
+      const auto has_it = [index = one->acked](const auto& each) { return each->acked >= index; };
       if (one->acked > last &&
           std::cmp_greater_equal(std::count_if(connected_.begin(), connected_.end(), has_it), many))
         last = one->acked;
@@ -125,17 +157,67 @@ class followers {
   }
 
   [[nodiscard]] std::size_t count() const noexcept { return connected_.size(); }
-  [[nodiscard]] bool is_connected(const std::string& name) const { return connected_.contains(name); }
+  /// How many of the connected followers may acknowledge a write.
+  [[nodiscard]] std::size_t counting() const {
+    return static_cast<std::size_t>(
+        std::count_if(connected_.begin(), connected_.end(), [this](const auto& each) { return this->counts(*each); }));
+  }
+  [[nodiscard]] bool counts(const std::string& name) const { return find(name) && counts(*find(name)); }
+  [[nodiscard]] bool is_connected(const std::string& name) const { return find(name) != nullptr; }
+  /// Whether the connected followers could confirm the latest claim, which has a rule.
+  [[nodiscard]] bool can_confirm() const {
+    std::vector<stored_copy> reached{{&leader_, 1}};
+    for (const auto& each : connected_) {
+      if (each->is.directory != 0) reached.push_back({&each->is, 1});
+    }
+    return store_.leaders().latest.rule->stored_by(reached, store_.is_confirmed()) != 0;
+  }
+  /// The connected followers that have named their directories.
+  [[nodiscard]] std::vector<seat> identified() const {
+    std::vector<seat> all;
+    for (const auto& each : connected_) {
+      if (each->is.directory != 0) all.push_back(each->is);
+    }
+    return all;
+  }
+  /// Whether that follower has had all records of the time at which it connected.
+  [[nodiscard]] bool has_caught_up(const seat& follower) const {
+    const connection* const found = find(follower.name);
+    return found && found->is.directory == follower.directory && found->acked >= found->joins_at;
+  }
+  /// Those too that have left since this node began to lead.
+  [[nodiscard]] std::vector<known_follower> known() const {
+    std::vector<known_follower> all;
+    for (const auto& [name, each] : remembered_) {
+      const auto is_it = [&its = each.is](const auto& one) { return one->is.directory == its.directory; };
+      all.push_back({each.is, each.acknowledged, std::any_of(connected_.begin(), connected_.end(), is_it)});
+    }
+    return all;
+  }
+  /// The seat that such a node would get. Fixed members have the addresses of the options.
+  [[nodiscard]] seat seat_for(const std::string& name, const std::string& where, std::uint64_t directory) const {
+    for (const auto& [listed, at] : options_.rivals) {
+      if (listed == name && (at == where || options_.start == start_as::member)) return {name, at, directory, true};
+    }
+    return {name, where, directory, options_.start == start_as::member};
+  }
   /// Calls `visit(name, is_connected, acked)` for the connected followers, and for the known members that have left.
   template <class Visit>
   void for_each(Visit visit) const {
     for (const auto& [name, acked] : absent_) visit(name, false, acked);
-    for (const auto& [name, each] : connected_) visit(name, true, each->acked);
+    for (const auto& [name, each] : remembered_) {
+      if (store_.holds() && store_.leaders().latest.rule->now.has(each.is.directory))
+        visit(name, false, each.acknowledged);
+    }
+    for (const auto& each : connected_) visit(each->is.name, true, each->acked);
   }
 
  private:
   struct connection final : snapshot_provider {
-    connection(basic_snapshots<Env>& of, basic_channel<Env> to) : snapshots(of), channel(std::move(to)) {}
+    connection(basic_snapshots<Env>& of, basic_channel<Env> to, std::string name)
+        : snapshots(of), channel(std::move(to)) {
+      is.name = std::move(name);
+    }
 
     std::optional<snapshot_image> latest() override {
       awaits_snapshot = true;
@@ -146,7 +228,11 @@ class followers {
 
     basic_snapshots<Env>& snapshots;
     basic_channel<Env> channel;
+    seat is;  // its directory is 0 until the follower has named it
     index_t acked = 0;
+    index_t joins_at = 0;
+    std::optional<progress> told;
+    bool has_subscribed = false;
     bool awaits_snapshot = false;
   };
 
@@ -155,17 +241,85 @@ class followers {
     unsigned reconnections = 0;
   };
 
-  void on_ack(const std::string& name, connection& of, index_t index) {
-    const auto awaited = finishing_.find(name);
+  [[nodiscard]] connection* find(const std::string& name) const {
+    const auto has_it = [&name](const auto& each) { return each->is.name == name; };
+    const auto found = std::find_if(connected_.begin(), connected_.end(), has_it);
+    return found == connected_.end() ? nullptr : found->get();
+  }
+  [[nodiscard]] const connection* namesake_of(const connection& one) const {
+    for (const auto& each : connected_) {
+      if (each.get() != &one && each->is.name == one.is.name) return each.get();
+    }
+    return nullptr;
+  }
+  [[nodiscard]] bool is_listed(const connection& one) const {
+    return std::any_of(connected_.begin(), connected_.end(), [&one](const auto& each) { return each.get() == &one; });
+  }
+  [[nodiscard]] bool counts(const connection& one) const {
+    const claim& latest = store_.leaders().latest;
+    return !latest.rule || latest.rule->now.has(one.is.directory);
+  }
+  // Records of the epoch's claim and of its first write wait for the disk. A leader that restarts can then tell from
+  // its own log whether a follower may have a record that it lacks.
+  [[nodiscard]] bool may_ship_staged() const {
+    return is_leading_ && store_.holds() && store_.log().acked().index > store_.leaders().epochs.back().index;
+  }
+
+  void replace(const connection& earlier) {
+    report(true, "follower " + earlier.is.name + " has connected again; if this repeats, two followers have this id");
+    std::erase_if(connected_, [&earlier](const auto& each) {
+      if (each.get() == &earlier) each->channel.abort();
+      return each.get() == &earlier;
+    });
+  }
+
+  void identify(connection& of, std::uint8_t kind, bytes_view said) {
+    const std::optional<identity> named = kind == identity_frame ? read_value<identity>(said) : std::nullopt;
+    if (!named || named->directory == 0 || of.is.directory != 0 || of.has_subscribed || !is_listed(of))
+      throw system_error(errc::malformed, "the follower's identity");
+    const seat next =
+        seat_for(of.is.name, reachable_address(named->address, of.channel.peer().address), named->directory);
+    while (const connection* const earlier = namesake_of(of)) {
+      if (is_other_follower(earlier->is, next)) throw system_error(errc::wrong_node, "another follower has this id");
+      replace(*earlier);
+    }
+    of.is = next;
+    of.joins_at = store_.log().last().index;
+    known_follower& known = remembered_[next.name];
+    known = {next, known.is.directory == next.directory ? known.acknowledged : 0};
+    tell(applied_);
+    on_change(false);
+  }
+
+  void on_ack(connection& of, index_t index) {
+    if (!is_listed(of)) return;
+    if (!std::exchange(of.has_subscribed, true) && of.is.directory == 0) {
+      while (const connection* const earlier = namesake_of(of)) replace(*earlier);
+      on_change(true);
+    }
+    const auto awaited = finishing_.find(of.is.name);
     if (awaited != finishing_.end() && std::exchange(awaited->second.acked, index) < index) finishing_at_ = env_.now();
     const index_t before = std::exchange(of.acked, index);
+    if (of.is.directory != 0) remembered_[of.is.name].acknowledged = index;
     of.awaits_snapshot = false;
-    if (needed_ != 0) {
-      const bool has_advanced = before != 0 && before < index;  // a follower that only reconnects has not
-      if (before <= confirmed_ && (has_advanced || index > confirmed_)) moved_at_ = env_.now();
-      store_.hold_after(confirmed_ = std::max(confirmed_, acknowledged_by(needed_)));
-    }
+    const bool has_advanced = before != 0 && before < index;  // a follower that only reconnects has not
+    if (before <= confirmed_ && (has_advanced || index > confirmed_)) moved_at_ = env_.now();
+    count_acks();
     acks_.notify_all();
+    if (before < of.joins_at && index >= of.joins_at) on_change(false);
+  }
+
+  // Records of earlier epochs count only with the claim after them, as in Raft's section 5.4.2.
+  void count_acks() {
+    if (!are_awaited()) return;
+    const lineage& leaders = store_.leaders();
+    if (!leaders.latest.rule) return store_.hold_after(confirmed_ = std::max(confirmed_, acknowledged_by(needed_)));
+    reached_.assign({{&leader_, store_.log().last().index}});
+    for (const auto& each : connected_) {
+      if (each->is.directory != 0) reached_.push_back({&each->is, each->acked});
+    }
+    const index_t stored = leaders.latest.rule->stored_by(reached_, store_.is_confirmed());
+    if (stored >= leaders.epochs.back().index) store_.acknowledge(confirmed_ = std::max(confirmed_, stored));
   }
 
   [[nodiscard]] time_point silent_at() const { return saturating_add(progressed_at(), options_.request_timeout); }
@@ -180,7 +334,7 @@ class followers {
       std::erase_if(finishing_, [last](const auto& each) { return each.second.acked >= last; });
       for (const auto& [name, its] : finishing_) {
         if (its.reconnections <= 1 && is_connected(name))
-          finishing_at_ = std::max(finishing_at_, connected_.at(name)->channel.flowed_at());
+          finishing_at_ = std::max(finishing_at_, find(name)->channel.flowed_at());
       }
       const time_point end = saturating_add(finishing_at_, silence);
       if (finishing_.empty() || env_.now() >= end) co_return;
@@ -193,17 +347,23 @@ class followers {
   const node_options& options_;
   basic_store<Env>& store_;
   basic_program<Env>& program_;
-  std::map<std::string, std::shared_ptr<connection>> connected_;
+  std::vector<std::shared_ptr<connection>> connected_;
+  std::map<std::string, known_follower> remembered_;
   std::map<std::string, index_t> absent_;      // what each had when it left
   std::map<std::string, finisher> finishing_;  // those that let_finish() waits for
   time_point finishing_at_{};                  // their last progress
   bool is_finishing_ = false;
   std::uint64_t dismissals_ = 0;
+  bool is_leading_ = false;
   std::size_t needed_ = 0;
+  seat leader_;
+  index_t applied_ = 0;
   index_t confirmed_ = 0;
   index_t owed_ = 0;
   time_point moved_at_{};  // the last progress towards the record after confirmed_
   timed_waits<Env> acks_;
+  std::vector<stored_copy> reached_;  // these two only keep their memory
+  byte_buffer message_;
 };
 
 }  // namespace lockstep::shipping::detail

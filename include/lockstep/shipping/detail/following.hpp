@@ -2,6 +2,7 @@
 #pragma once
 
 #include "lockstep/catchup/follower.hpp"
+#include "lockstep/shipping/detail/messages.hpp"
 #include "lockstep/shipping/store.hpp"
 #include "lockstep/state/detail/readiness.hpp"
 
@@ -11,9 +12,10 @@ namespace lockstep::shipping::detail {
 class source_checks {
  public:
   virtual awaitable<void> introduce(std::string where) = 0;
-  virtual awaitable<void> accept(const lineage& theirs, const address& where) = 0;
-  /// Before a rewind to `shared`.
-  virtual void require_later(const claim& source, index_t shared) = 0;
+  /// @return what this node tells that source before it subscribes, if anything.
+  virtual awaitable<std::optional<identity>> accept(const lineage& theirs, const address& where) = 0;
+  /// Removes the records after `shared`, which a log with that latest claim lacks.
+  virtual awaitable<void> truncate(const claim& source, index_t shared) = 0;
   virtual void on_received(std::size_t bytes) = 0;
 
  protected:
@@ -94,6 +96,11 @@ class following final : follower_events {
   [[nodiscard]] bool has_heard_since(time_point then) const {
     return is_connected() && std::max(heard_at_, flowed_at()) >= then;
   }
+  /// Whether a frame has been arriving for a while. All that the leader says meanwhile waits behind it.
+  [[nodiscard]] bool receives_long_frame() const {
+    constexpr duration moment = std::chrono::milliseconds(100);
+    return is_connected() && flowed_at() > heard_at_ + moment && env_.now() < flowed_at() + 4 * moment;
+  }
   /// The address that has last answered as the leader; at first, the first one.
   [[nodiscard]] std::string leader_address() const { return current_ ? current_->to_string() : std::string(); }
   [[nodiscard]] bool is_connected() const noexcept { return is_connected_ && !is_interrupted_; }
@@ -101,13 +108,13 @@ class following final : follower_events {
     return channel_ && !is_interrupted_ && called_ == where;
   }
   /// Whether it has had all of the leader's records during this connection, and has applied those.
-  [[nodiscard]] bool has_caught_up() const { return caught_up_at_ && state_.at().index >= *caught_up_at_; }
+  [[nodiscard]] bool has_caught_up() const { return caught_up_at_ && state_.at().index >= due(*caught_up_at_); }
   /// Whether a record that the leader had 2 s ago is not applied here.
   [[nodiscard]] bool lags() const { return lag_.lags(env_.now()); }
   void on_applied(index_t last, time_point now) noexcept { lag_.on_applied(last, now); }
   [[nodiscard]] follower_state lag() const { return copy_.state(); }
   /// The writes that the leader is known to have, and this node has not applied.
-  [[nodiscard]] std::uint64_t behind() const { return theirs_.writes_between(state_.at().index, leader_last_); }
+  [[nodiscard]] std::uint64_t behind() const { return theirs_.writes_between(state_.at().index, due(leader_last_)); }
   /// Why the last connection has ended, or why each address has failed.
   [[nodiscard]] const std::string& trouble() const noexcept { return trouble_; }
 
@@ -206,6 +213,8 @@ class following final : follower_events {
   void disconnect() {
     channel_.reset();
     caught_up_at_.reset();
+    told_ = {};
+    is_subscribed_ = false;
     if (std::exchange(is_connected_, false)) program_.changed();
   }
 
@@ -232,21 +241,24 @@ class following final : follower_events {
       if (is_interrupted_) break;
       if (const std::optional<index_t> shared = std::exchange(shared_, std::nullopt)) {
         disconnect();
-        const gate::holder frozen = co_await store_.snapshots().freeze();
-        checks_.require_later(theirs_.latest, *shared);
-        co_await program_.give_up(*shared);
-        co_await store_.snapshots().rewind(*shared);
+        co_await checks_.truncate(theirs_.latest, *shared);
         continue;
       }
       co_await until_interrupted(dial(leader));
       if (is_interrupted_ || dialing_->cancelled()) break;
       theirs_ = co_await program_.greet(*channel_);
-      if (!is_interrupted_) co_await checks_.accept(theirs_, leader);
+      if (is_interrupted_) break;
+      const std::optional<identity> own = co_await checks_.accept(theirs_, leader);
       if (is_interrupted_) break;
       current_ = leader;
-      shared_ = state_.leaders().last_shared(theirs_);
+      shared_ = store_.leaders().last_shared(theirs_);
       if (shared_ && *shared_ < store_.log().last().index) continue;
       shared_.reset();
+      if (own) {
+        const byte_buffer said = value_bytes(*own);
+        co_await channel_->send(identity_frame, 0, said.view());
+        if (is_interrupted_) break;
+      }
       lag_ = lockstep::detail::lag_watch();  // this leader may have a shorter log
       lag_.on_applied(state_.at().index, env_.now());
       is_connected_ = true;
@@ -260,7 +272,24 @@ class following final : follower_events {
     }
   }
 
+  // The last of the leader's records up to `last` that this node may apply.
+  [[nodiscard]] index_t due(index_t last) const { return told_.holds ? std::min(last, told_.acknowledged) : last; }
+  // Before the subscription, this log may still have other records than the leader's.
+  void note_acknowledged() {
+    if (is_subscribed_ && told_.acknowledged != 0) store_.acknowledge(told_.acknowledged);
+  }
+  bool other_frame(std::uint8_t kind, bytes_view payload) override {
+    const auto said = kind == progress_frame ? read_value<detail::progress>(payload) : std::nullopt;
+    if (!said) return false;
+    told_ = *said;
+    if (is_subscribed_) lag_.on_commit(told_.acknowledged, env_.now());
+    note_acknowledged();
+    return true;
+  }
+
   void subscribed(const position& have, index_t source_last) override {
+    is_subscribed_ = true;
+    note_acknowledged();
     store_.snapshots().abandon_install();
     program_.subscribed(have, source_last);
   }
@@ -269,14 +298,16 @@ class following final : follower_events {
   void heartbeat_heard(index_t source_last) override {
     leader_last_ = source_last;
     heard_at_ = env_.now();
-    lag_.on_commit(source_last, heard_at_);
+    lag_.on_commit(due(source_last), heard_at_);
     program_.heartbeat_heard(source_last);
   }
   void received(index_t first, index_t last, std::size_t bytes) override {
     ++progress_;
     leader_last_ = std::max(leader_last_, last);
     heard_at_ = env_.now();
-    lag_.on_commit(last, heard_at_);
+    lag_.on_commit(due(last), heard_at_);
+    note_acknowledged();
+    if (store_.holds()) store_.notify();  // a successor waits for records that it cannot apply yet
     program_.received(first, last, bytes);
     checks_.on_received(bytes);
   }
@@ -343,6 +374,8 @@ class following final : follower_events {
   std::optional<basic_channel<Env>> channel_;
   std::string called_;
   bool is_connected_ = false;  // the leader has welcomed this node
+  bool is_subscribed_ = false;
+  detail::progress told_;
   std::optional<index_t> caught_up_at_;
   lockstep::detail::lag_watch lag_;
   lineage theirs_;

@@ -30,6 +30,7 @@ class machine_state final : public state {
     head_.leaders.epochs.push_back(next.position());
     parts_.state().pass(next.position());
   }
+  [[nodiscard]] std::optional<record_kind> claim_kind() const override { return epoch_record; }
   void replays(index_t last) override { parts_.replays(last); }
   record_kind write_claim(const claim& own, byte_buffer& to) override {
     write_value(to, own);

@@ -66,7 +66,7 @@ awaitable<replicated::group_answer> basic_member<Env>::apply_here(bytes_view com
   }
   const record_kind kind = parts_.kind_of_next();
   std::array<std::byte, sizeof(std::uint64_t)> time{}, sender{};
-  if (node_.is(phase::leading)) time = ordering_->stamp();
+  if (node_.is(phase::leading) && node_.moves_records()) time = ordering_->stamp();
   store_le(sender.data(), session);
   const std::array<bytes_view, 3> payload{
       bytes_view(time), bytes_view(sender).first(kind == session_record ? sender.size() : 0), command};

@@ -22,16 +22,21 @@ summary basic_node<Env>::own_summary() {
   made.log = store_.summarize();
   made.log.is_filled = detail::condition_of(*role_, made.log.last).may(replicated::detail::right::count);
   if (latest().database == 0 || latest().database == core_.promised().database) made.promised = core_.promised();
-  made.leader = {core_.authority(),    owns_latest(), has_acknowledged_ && followers_.count() >= role_->min_followers,
+  made.leader = {core_.authority(),    owns_latest(), has_acknowledged_ && followers_.counting() >= min_followers(),
                  closing_.has_begun(), log().acked(), followers_.acknowledged_by(1)};
   made.has_leader = following_->is_connected();
   if (made.has_leader && source_) made.leader_instance = source_->instance;
   const bool has_ever_led = role_->is == last_role::deposed || !role_->led_as.empty();
   if (made.has_leader && has_ever_led && !rules().has_fixed_members) made.referral = leader_address();
   made.rule = program_.rule_for_lost_writes();
-  made.min_followers = rules().has_fixed_members ? options_.min_followers : role_->min_followers;
+  made.min_followers = wanted_followers();
+  if (goes_by_options()) made.min_followers = rules().has_fixed_members ? options_.min_followers : role_->min_followers;
   if (role_->min_followers != 0 && made.min_followers > role_->min_followers) made.log.is_filled = false;
   made.others = peers_.by_name();
+  if (!state_.claim_kind()) return made;
+  const bool holds = store_.holds();
+  made.details.emplace({role_->directory, holds, store_.is_confirmed(),
+                        holds ? store_.last_kept() : made.log.last_write, goes_by_options(), followers_.known()});
   return made;
 }
 
@@ -57,7 +62,8 @@ awaitable<summary> basic_node<Env>::answer(question request, std::string seen_at
   request.wanted.address = other.address = detail::reachable_address(other.address, seen_at);
   summary own = own_summary();
   note_stranger(other);
-  if (other.instance == instance_ || !own.may_share_database(other)) co_return own;
+  if (other.instance == instance_ || !own.may_share_database(other)) co_return detail::answer_for(other, own);
+  if (!detail::knows_rules(other) && latest().rule) co_return detail::answer_for(other, own);
   if (request.wanted.epoch != 0) {
     co_await promise(request.wanted);
   } else {
@@ -69,7 +75,7 @@ awaitable<summary> basic_node<Env>::answer(question request, std::string seen_at
   if (is_closed_) throw error(fault::unavailable, options_.name + " is stopping");
   if (!own.leads() || !other.leads()) own = own_summary();  // two leaders decide by the same facts
   own.has_forked = has_forked_from(other);
-  co_return own;
+  co_return detail::answer_for(other, own);
 }
 
 template <environment Env>
@@ -88,7 +94,7 @@ awaitable<void> basic_node<Env>::promise(claim wanted) {
       const index_t last = log().last().index;
       co_await log().durable(last);
       // The successor must not take this node for as silent as its followers.
-      if (followers_.count() >= role_->min_followers) co_await followers_.drain(last, options_.request_timeout / 2);
+      if (followers_.counting() >= min_followers()) co_await followers_.drain(last, options_.request_timeout / 2);
     }
   } catch (const system_error& why) {
     role_->promised = core_.promised();
@@ -113,11 +119,18 @@ awaitable<void> basic_node<Env>::promise(claim wanted) {
 }
 
 // Whether this leader has founded its database in ignorance of that of `stranger`, which counts it as a member. A
-// promotion confirms a database. So does a follower, unless the stranger was promoted.
+// promotion confirms a database, and so does a restore. Where any node may follow, so does a follower, unless the
+// stranger was promoted.
 template <environment Env>
 bool basic_node<Env>::has_founded_beside(const summary& stranger) const {
-  const auto was_promoted = [this](const claim& of) { return of.epoch > 1 && of.epoch >= options_.promotion_step; };
-  if (rules().has_fixed_members || was_promoted(latest()) || role_->others.contains(stranger.name)) return false;
+  const auto was_promoted = [this](const claim& of) {
+    return of.promoted_in() > 1 && of.promoted_in() >= options_.promotion_step;
+  };
+  if (was_promoted(latest()) || role_->others.contains(stranger.name)) return false;
+  if (rules().has_fixed_members) {
+    return leaders().epochs.front().index == 1 && peers_.by_name().contains(stranger.name) &&
+           stranger.log.last_write.index != 0;
+  }
   if (!stranger.others.contains(options_.name) && stranger.latest().leader != options_.name) return false;
   if (stranger.leads() && was_promoted(stranger.latest())) return true;
   return options_.start == start_as::leader && role_->others.empty() && followers_.count() == 0;
@@ -144,13 +157,9 @@ template <environment Env>
 bool basic_node<Env>::note_meeting(summary& other) {
   other.has_forked = other.has_forked || has_forked_from(other);
   const summary own = own_summary();
-  const bool has_joined_unseen = other.is == phase::following && latest().database != 0 &&
-                                 other.others.contains(own.name) && !own.others.contains(other.name);
-  const bool is_new =
-      (own.leads() || has_joined_unseen) && !other.is_legacy() && peers_.learn(other.name, other.address);
-  const bool joins_now = other.latest().database == 0 || other.latest().is(latest());
-  if (is_new && joins_now && own.leads() && min_followers() != 0 && !own.others.contains(other.name))
-    note_news_for_all_but(other.name);
+  const bool is_new = own.leads() && !other.is_legacy() && peers_.learn(other.name, other.address);
+  if (own.leads() && !other.is_legacy() && !detail::knows_rules(other) && !latest().rule)
+    role_->has_older_members = true;
   if (is_new) ask_all_again();
   const step next = was_leader_ ? core_.met(own, other) : step();
   take(next);
@@ -197,13 +206,15 @@ template <environment Env>
 awaitable<void> basic_node<Env>::patrol() {
   for (;;) {
     for (const std::string& where : is(phase::leading) ? peers_.addresses() : std::set<std::string>()) {
-      if (!loyal_.contains(where) && visited_.insert(where).second) tasks_.spawn(visit(where));
+      detail::peer& other = peers_.at(where);
+      if (!other.is_loyal && !std::exchange(other.is_asked, true)) tasks_.spawn(visit(where));
     }
-    for (const auto& [name, where] : role_->others) {
-      if (!is(phase::following) || where.empty() || where == leader_address()) continue;
-      if (announced_to_.insert(where).second) tasks_.spawn(announce(where));
-    }
-    if (is_writer_) followers_.expect(log().acked().index);
+    // Its followers cannot connect again, so an operator will take it for dead.
+    is_unreachable_ = min_followers() == 0 && !peers_.addresses().empty() && !certificate_trouble(env_).empty();
+    review_rule();
+    report_older_members();
+    followers_.tell(state_.at().index);
+    if (followers_.are_awaited()) followers_.expect(log().acked().index);
     update_intake();
     const std::uint64_t round = rounds_;
     co_await store_role();
@@ -221,44 +232,20 @@ awaitable<void> basic_node<Env>::visit(std::string where) {
     } catch (const std::runtime_error&) {
       // That node does not take part.
     }
-    if (uninformed_.erase(where) != 0 && !theirs && !is_closed_) {
-      program_.report(
-          {about::peer, true,
-           "the node at " + where +
-               " has missed a new follower or a new min_followers; do not promote it before it has reconnected"});
-    }
     if (theirs) note_stranger(*theirs);
     if (!theirs || is_closed_ || theirs->latest().database != latest().database) break;
     const bool is_self = theirs->instance == instance_;
-    if (round == rounds_ && (is_self || (theirs->has_leader && theirs->latest().is(latest())))) loyal_.insert(where);
+    if (round == rounds_ && (is_self || (theirs->has_leader && theirs->latest().is(latest()))))
+      peers_.at(where).is_loyal = true;
     if (!is_self && asked.from.latest().is(latest())) note_meeting(*theirs);
   }
-  visited_.erase(where);
-}
-
-// A member that was down when this follower joined must learn of it, or its promotion would miss this one's writes.
-template <environment Env>
-awaitable<void> basic_node<Env>::announce(std::string where) {
-  const question asked{own_summary(), {}};
-  try {
-    const std::optional<summary> theirs = co_await program_.consult(where, asked);
-    if (!theirs) announced_to_.erase(where);
-  } catch (const std::runtime_error&) {
-    // It refuses this node.
-  }
-}
-
-template <environment Env>
-void basic_node<Env>::note_news_for_all_but(const std::string& newcomer) {
-  for (const auto& [name, where] : role_->others) {
-    if (name != newcomer) uninformed_.insert(where);
-  }
+  peers_.at(where).is_asked = false;
 }
 
 template <environment Env>
 void basic_node<Env>::ask_all_again() {
   ++rounds_;
-  loyal_.clear();
+  peers_.doubt_all();
   role_changed_.notify_all();
 }
 
@@ -269,7 +256,7 @@ awaitable<void> basic_node<Env>::introduce(std::string where) {
   const question asked{own_summary(), {}};
   source_.reset();
   try {
-    source_ = co_await program_.consult(where, asked);
+    source_ = co_await detail::consult(program_, where, asked);
   } catch (const std::runtime_error&) {
     // The greeting meets the same refusal.
   }
@@ -282,17 +269,22 @@ awaitable<void> basic_node<Env>::introduce(std::string where) {
 }
 
 template <environment Env>
-awaitable<void> basic_node<Env>::accept(const lineage& theirs, const address& where) {
+awaitable<std::optional<detail::identity>> basic_node<Env>::accept(const lineage& theirs, const address& where) {
   const bool is_known = source_ && !source_->is_legacy(), is_fixed = options_.start == start_as::member;
+  const bool knows_rules = state_.claim_kind() && is_known && source_->details;
+  if (theirs.latest.rule && !knows_rules) throw error(fault::unavailable, "it has not answered this node's call");
+  bool must_store = bool(theirs.latest.rule);  // the leader may count on its directory
   if (!is(phase::fetching)) {
     if ((is_fixed && !source_) || (is_known && !source_->leads())) throw error(fault::not_leader, "it does not lead");
-    if (is_fixed && is_known && source_->min_followers != options_.min_followers)
+    const bool takes_number = is_known && !theirs.latest.rule && source_->goes_by_options();
+    if (is_fixed && takes_number && source_->min_followers != options_.min_followers)
       throw error(fault::refused, other_guarantee(*source_));
     if (const summary own = own_summary(); !succession::may_follow(own, theirs.latest)) {
       throw error(fault::refused, "it leads in epoch " + std::to_string(theirs.latest.epoch) +
                                       ", and this node has accepted " + own.highest().leader + " for epoch " +
                                       std::to_string(own.highest().epoch) + "; if that one is gone, promote a node");
     }
+    if (knows_rules && has_lost_records(*source_->details)) forget_directory();
     supplies_ = was_leader_ = false;
     followers_.dismiss_all();
     note_deposed();
@@ -300,30 +292,77 @@ awaitable<void> basic_node<Env>::accept(const lineage& theirs, const address& wh
       role_->successor = theirs.latest;  // the next start tries it first
       role_->successor.address = where.to_string();
     }
+    if (!theirs.latest.rule) role_->has_older_members = !is_known || detail::shows_older_member(*source_);
     if (is_known) {
       tried_ = {source_->instance, theirs.latest.epoch};
       peers_.adopt(*source_);
-      require_followers(source_->min_followers);
     }
+    if (takes_number) require_followers(source_->min_followers);
   }
-  if (log().last().index != 0 && role_->must_reach != detail::role::not_known) co_return co_await store_role();
-  role_->must_reach = is_known ? source_->leader.durable : position{theirs.latest.epoch, 0, 0};
-  co_await role_.store();
+  if (log().last().index == 0 || role_->must_reach == detail::role::not_known) {
+    role_->must_reach = is_known ? source_->leader.durable : position{theirs.latest.epoch, 0, 0};
+    must_store = true;
+  }
+  awaitable<void> storing = must_store ? role_.store() : store_role();
+  co_await std::move(storing);
+  if (!knows_rules) co_return std::nullopt;
+  co_return detail::identity{role_->directory, options_.address};
 }
 
 template <environment Env>
-void basic_node<Env>::require_later(const claim& source, index_t shared) {
-  if (source.epoch == 0 || succession::may_rewind(own_summary(), source, shared)) return;
-  throw system_error(errc::diverged,
-                     "the leader of epoch " + std::to_string(source.epoch) + " lacks this node's writes after record " +
-                         std::to_string(shared) +
-                         ", and only a later epoch replaces them; promote the node whose writes are to stay");
+void basic_node<Env>::forget_directory() {
+  draw_directory();
+  program_.report({about::own_trouble, true,
+                   "this node lacks records that it has acknowledged, and counts again once it has them"});
+}
+
+// @throws error if another follower with this name is connected.
+template <environment Env>
+bool basic_node<Env>::has_lost_records(const summary_details& of_leader) {
+  for (const known_follower& each : of_leader.followers) {
+    const std::optional<address> own = address::parse(options_.address);
+    // The leader knows this node by another address if its own is a wildcard, and then decides by itself.
+    if (each.is_connected && own && !own->is_wildcard() && is_other_follower(each.is, own_seat())) {
+      throw error(fault::refused, "another follower has this id, " + options_.name + ", at " + each.is.address +
+                                      "; give this one another");
+    }
+    if (each.is.directory == role_->directory) return each.acknowledged > log().last().index;
+  }
+  return false;
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::truncate(const claim& source, index_t shared) {
+  const summary own = own_summary();
+  const truncation found = succession::truncation_for(own, source, shared);
+  if (found == truncation::refused) {
+    throw system_error(errc::diverged,
+                       "the leader of epoch " + std::to_string(source.epoch) +
+                           " lacks this node's writes after record " + std::to_string(shared) +
+                           ", and only a later epoch replaces them; promote the node whose writes are to stay");
+  }
+  const gate::holder frozen = co_await store_.snapshots().freeze();
+  if (found == truncation::given_up || !store_.snapshots().can_rewind_to(shared)) {
+    co_await program_.give_up(shared);
+  } else if (own.log.last_write.index > shared) {
+    const std::string saved = co_await store_.save_records_after(shared);
+    const bool may_be_acknowledged = source.lossy_epoch() > own.log.last_write.epoch;
+    program_.report({about::divergence, may_be_acknowledged,
+                     "the leader lacks the records after " + std::to_string(shared) + "; they are saved in " + saved +
+                         (may_be_acknowledged ? "" : ", and none of them was acknowledged")});
+  }
+  if (!store_.snapshots().can_rewind_to(shared) && (latest().rule || source.rule)) {
+    draw_directory();
+    co_await role_.store();
+  }
+  co_await store_.truncate(shared);
 }
 
 template <environment Env>
 awaitable<void> basic_node<Env>::start_over() {
   store_.snapshots().abandon_install();
-  co_await store_.snapshots().rewind(0);
+  draw_directory();
+  co_await store_.truncate(0);
   co_await store_.settle();
   if (!is(phase::following)) co_return;
   role_->promised = role_->successor = {};

@@ -19,9 +19,11 @@ basic_node<Env>::basic_node(Env& env, node_options options, state& data, basic_p
       role_changed_(env),
       tasks_(env.get_executor()) {
   application.patience_ = options_.request_timeout;
-  store_.on_applied = [this](index_t last) {
-    intake_.on_applied(last);
-    if (following_) following_->on_applied(last, store_.progressed_at());
+  store_.on_applied = [this](index_t last) { note_applied(last); };
+  followers_.on_change = [this](bool is_older) {
+    if (is_older && !latest().rule) role_->has_older_members = true;
+    review_rule();
+    store_.notify();
   };
   service_.progressed_at = [this] { return progressed_at(); };
   service_.on(ask_method.number, [this](const rpc_request& in, rpc_reply& out) { return answer_call(in, out); });
@@ -60,25 +62,6 @@ std::vector<address> basic_node<Env>::expected_leaders() const {
 }
 
 template <environment Env>
-std::size_t basic_node<Env>::own_min_followers() const {
-  return options_.lowers_min_followers ? options_.min_followers : std::max(options_.min_followers, min_followers());
-}
-
-// A higher number lets a successor ask fewer members, which is safe only once they have the earlier writes.
-template <environment Env>
-void basic_node<Env>::require_followers(std::uint64_t count) {
-  if (count < min_followers()) {
-    program_.report(
-        {about::own_trouble, true,
-         "min_followers is lowered from " + std::to_string(min_followers()) + " to " + std::to_string(count)});
-  }
-  if (count != min_followers() && was_leader_) note_news_for_all_but({});
-  const bool rises = count > std::exchange(role_->min_followers, count);
-  const bool was_known = std::exchange(knows_min_followers_, true);
-  if (rises && was_known && !was_leader_) role_->must_reach = detail::role::not_known;
-}
-
-template <environment Env>
 void basic_node<Env>::check_stored_role() {
   const start_as start = options_.start;
   if (role_.was_damaged()) {
@@ -90,11 +73,18 @@ void basic_node<Env>::check_stored_role() {
          role_.path() +
              " is missing, so this node does not know whether it was deposed. Make sure that no other node leads"});
   }
-  if (start == start_as::member && own_min_followers() != options_.min_followers) {
-    throw error(fault::invalid, options_.directory + " has min_followers = " + std::to_string(min_followers()) +
-                                    ", not " + std::to_string(options_.min_followers) +
-                                    "; to change that, set lowers_min_followers on all members");
+  if (role_->directory == 0) {  // a lineage that begins after record 1 is that of a restored backup
+    const std::vector<position>& claims = leaders().epochs;
+    role_->has_older_members = log().last().index != 0 && (claims.empty() || claims.front().index == 1);
+    role_->proposed = role_->min_followers;
   }
+  if (start == start_as::member && options_.min_followers < role_->proposed && !options_.lowers_min_followers) {
+    throw error(fault::invalid, options_.directory + " has min_followers = " + std::to_string(role_->proposed) +
+                                    ", not " + std::to_string(options_.min_followers) +
+                                    "; to change that, set lowers_min_followers");
+  }
+  role_->proposed = options_.min_followers;
+  if (role_->directory == 0 || log().last().index == 0 || role_->name != options_.name) draw_directory();
   const std::string owner = std::exchange(role_->name, options_.name);
   if (!owner.empty() && owner != options_.name && options_.promotion_step == 1) {
     role_->is = last_role::given;
@@ -105,7 +95,7 @@ void basic_node<Env>::check_stored_role() {
   if (std::exchange(role_->address, options_.address) == options_.address || role_.was_damaged()) return;
   if (start == start_as::new_leader && role_->is == last_role::deposed && !owns_latest()) role_->is = last_role::given;
   if (!wants_to_lead()) return;
-  if (min_followers() == 0) role_->others.clear();
+  if (role_->min_followers == 0) role_->others.clear();
   for (auto& [name, where] : role_->others) where.clear();  // they still count
 }
 
@@ -151,11 +141,16 @@ awaitable<void> basic_node<Env>::take_role() {
   const bool is_started_to_lead = start == start_as::leader || start == start_as::new_leader;
   const bool needs_epoch =
       is_new ? is_started_to_lead : start == start_as::new_leader || (options_.promotion_step > 1 && owns_latest());
-  const bool begins = wants_to_lead() && !has_promised && needs_epoch;
-  if (begins) co_await begin_epoch(latest().epoch + 1);
+  // Without its role, a copy of a directory leads a group of its own.
+  const bool is_copy = is_started_to_lead && !role_.existed() && latest().rule;
+  const bool begins = wants_to_lead() && !has_promised && (needs_epoch || is_copy);
+  if (begins) co_await begin_epoch(latest().epoch + 1, is_new || is_copy ? first_rule() : std::nullopt);
   const bool has_led = wants_to_lead() && (has_promised ? promised.leader == options_.name : owns_latest());
   was_leader_ = has_led || is_started_to_lead || (owns_latest() && start == start_as::member);
-  if (has_led) require_followers(own_min_followers());
+  lowers_ = options_.lowers_min_followers && (has_led || start == start_as::member) &&
+            options_.min_followers < followers_in_force();
+  may_force_ = lowers_;
+  if (has_led && goes_by_options()) require_followers(wanted_followers());
   co_await store_role();
   lockstep::detail::directory_parts<Env> parts(env_, options_.directory);
   if (parts.is_present("role")) co_await parts.add("role");
@@ -168,31 +163,72 @@ awaitable<void> basic_node<Env>::take_role() {
   if (has_led && !has_promised && (is_new || peers_.addresses().empty())) {
     (void)core_.compared(own_summary(), {});
     start_writing();
+    (void)store_.apply_some();
   }
   taken_ = core_.is();
 }
 
+// The rule of a leader that begins without other members. They join by further claims.
 template <environment Env>
-awaitable<void> basic_node<Env>::begin_epoch(epoch_t epoch) {
+std::optional<group_rule> basic_node<Env>::first_rule() const {
+  if (goes_by_options() || (options_.min_followers == 0 && !latest().rule)) return std::nullopt;
+  group_rule made{{options_.min_followers, {own_seat()}}};
+  made.from = {latest().epoch + 1, latest().epoch + 1};
+  for (const seat& each : members()) {
+    if (each.name != options_.name) made.overruled.push_back(each.name);
+  }
+  return made;
+}
+
+template <environment Env>
+void basic_node<Env>::append_claim(epoch_t epoch, std::optional<group_rule> rule) {
+  claim own{latest().database != 0 ? latest().database : env_.random() | 1, epoch, options_.name, options_.address};
+  if (rule) {
+    const bool waits = store_.holds() || followers_.are_awaited();
+    rule->acknowledged = waits ? std::max(store_.acknowledged(), state_.at().index) : log().last().index;
+    own.rule.emplace(std::move(*rule));
+  }
+  byte_buffer payload;
+  const record_kind kind = state_.write_claim(own, payload);
+  (void)log().append(epoch, payload.view(), kind);
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::begin_epoch(epoch_t epoch, std::optional<group_rule> rule) {
   const bool is_candidate = is(phase::fetching);
   note_leading();
   role_->led_as = options_.name;
   role_->must_reach = {};
   if (is_candidate) role_->successor = {};
-  role_->min_followers =
-      rules().has_fixed_members ? options_.min_followers : std::max(options_.min_followers, min_followers());
-  if (is_candidate) co_await role_.store();
+  if (goes_by_options()) {
+    role_->min_followers = rules().has_fixed_members
+                               ? options_.min_followers
+                               : std::max<std::uint64_t>(options_.min_followers, role_->min_followers);
+  }
+  if (is_candidate || rule) co_await role_.store();
   if (is_candidate && !is(phase::fetching)) require({step::to::refuse, obstacle::other_candidate});
-  const claim own{latest().database != 0 ? latest().database : env_.random() | 1, epoch, options_.name,
-                  options_.address};
-  byte_buffer payload;
-  const record_kind kind = state_.write_claim(own, payload);
-  const position at = log().append(epoch, payload.view(), kind);
+  if (!rule && latest().rule) {
+    rule = latest().rule->followed_by(latest().rule->now, store_.is_confirmed());
+    if (!owns_latest()) rule->from = {epoch, epoch};
+  }
+  append_claim(epoch, rule);
   co_await log().sync();
   do {
     co_await store_.snapshots().wait_while_held();
-  } while (state_.at().index < at.index && store_.apply_some());
+  } while (store_.apply_some());
   program_.report({about::leader, false, "leading in epoch " + std::to_string(epoch)});
+}
+
+template <environment Env>
+void basic_node<Env>::note_applied(index_t last) {
+  intake_.on_applied(last);
+  followers_.tell(last);
+  if (following_) following_->on_applied(last, store_.progressed_at());
+  if (!was_changing_ || last < inherited_) return;
+  was_changing_ = false;
+  review_rule();
+  update_intake();
+  note_change();
 }
 
 template <environment Env>
@@ -267,15 +303,18 @@ void basic_node<Env>::start_writing() {
   was_leader_ = is_writer_ = true;
   ++tenures_;
   supplies_ = is_challenged_ = false;
-  inherited_ = state_.at().index;
+  inherited_ = latest().rule ? leaders().epochs.back().index : state_.at().index;
+  was_changing_ = state_.at().index < inherited_;
+  needs_epoch_ = store_.holds() && log().last().index > inherited_;
   intake_.on_appended(0);
-  followers_.require(min_followers(), inherited_);
+  followers_.require(followers_in_force(), own_seat(), state_.at().index);
+  review_rule();
   ask_all_again();
 }
 
 template <environment Env>
 void basic_node<Env>::stop_writing() {
-  is_writer_ = has_acknowledged_ = false;
+  is_writer_ = has_acknowledged_ = needs_epoch_ = must_change_ = false;
   update_intake();
   followers_.dismiss_all();
 }
@@ -307,7 +346,7 @@ awaitable<void> basic_node<Env>::store_role() {
 template <environment Env>
 awaitable<void> basic_node<Env>::comparison_within(duration limit) {
   const time_point deadline = saturating_add(env_.now(), limit);
-  while (is(phase::comparing) && !closing_.has_begun() && env_.now() < deadline)
+  while ((is(phase::comparing) || (needs_epoch_ && !write_failure_)) && !closing_.has_begun() && env_.now() < deadline)
     co_await store_.wait_for_change(deadline);
 }
 
@@ -319,6 +358,23 @@ void basic_node<Env>::note_change() {
 }
 
 // --- state
+
+// A claim that cannot be read stops the node when it applies its log.
+template <environment Env>
+const lineage& basic_node<Env>::leaders() const {
+  try {
+    return store_.leaders();
+  } catch (const std::runtime_error&) {
+    return state_.leaders();
+  }
+}
+
+template <environment Env>
+bool basic_node<Env>::counts() const {
+  if (!latest().rule || followers_in_force() == 0) return true;
+  const claim& applied = state_.leaders().latest;
+  return applied.rule && applied.rule->now.has(role_->directory) && latest().rule->now.has(role_->directory);
+}
 
 template <environment Env>
 std::string basic_node<Env>::leader_address() const {
@@ -358,13 +414,14 @@ std::string basic_node<Env>::why_not_in_role() {
   if (!leads() && !following_->is_connected()) return "no leader: " + following_->trouble();
   if (!leads() && (!following_->has_caught_up() || following_->lags())) return "this node lacks records of its leader";
   if (!store_.is_readable()) return "this node restores its state";
+  if (!leads() && !counts()) return detail::not_counted_text;
   try {
     if (leads()) require_writable();
   } catch (const error& why) {
     return why.what();
   }
   const bool is_confirmed =
-      !leads() || min_followers() == 0 || followers_.acknowledged_by(min_followers()) >= inherited_;
+      !leads() || latest().rule || min_followers() == 0 || followers_.acknowledged_by(min_followers()) >= inherited_;
   if (!is_confirmed) return "too few followers have this leader's records";
   return {};
 }

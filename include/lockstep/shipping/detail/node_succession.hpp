@@ -16,7 +16,7 @@ awaitable<std::string> basic_node<Env>::promote_until(time_point deadline, bool 
     return store_.wait_for_change(deadline);
   };
   while ((promotion_ || is(phase::comparing)) && !closing_.has_begun()) co_await next_change();
-  if (is(phase::leading) && !forces && !is_challenged_) co_return loss_;
+  if (is(phase::leading) && !forces && !is_challenged_) co_return own_origin().loss;
   const auto mine = promotion_ =
       std::make_shared<promotion>();  // it outlasts its caller: a fenced leader needs its successor
   mine->forces = forces;
@@ -24,8 +24,12 @@ awaitable<std::string> basic_node<Env>::promote_until(time_point deadline, bool 
   while (promotion_ == mine && !closing_.has_begun()) co_await next_change();
   if (closing_.has_begun()) throw error(fault::outcome_unknown, options_.name + " is stopping; outcome unknown");
   if (mine->refusal) std::rethrow_exception(mine->refusal);
+  const time_point end = std::min(deadline, env_.now() + std::chrono::seconds(1));
+  const std::size_t expected = std::min(min_followers(), mine->answers);
+  while (is(phase::leading) && (followers_.counting() < expected || awaits_change()) && env_.now() < end)
+    co_await store_.wait_for_change(end);
   if (!leads()) throw not_leader();
-  co_return loss_;
+  co_return own_origin().loss;
 }
 
 // The only task that leads this node into an epoch.
@@ -40,6 +44,8 @@ awaitable<void> basic_node<Env>::govern() {
       note_change();
     } else if (is(phase::comparing)) {
       co_await compare();
+    } else if (must_change_ && is(phase::leading)) {
+      co_await change_rule();
     } else {
       const time_point next = is(phase::waiting) ? env_.now() + std::chrono::seconds(1) : time_point::max();
       const error_code is_due = co_await role_changed_.wait(next);
@@ -52,11 +58,26 @@ template <environment Env>
 awaitable<void> basic_node<Env>::found_history() {
   following_->stop();
   co_await following_->come_to_rest();
-  if (latest().database == 0) co_await begin_epoch(1);
+  if (latest().database == 0) co_await begin_epoch(1, first_rule());
   const bool is_founder = owns_latest() && core_.promised().database != latest().database;
   if (!is_founder) co_return following_->start();
   core_ = succession(rules(), {}, true);
   take(core_.compared(own_summary(), {}));
+}
+
+// The address that this node knows for a name comes first, because the member may have moved since.
+template <environment Env>
+void basic_node<Env>::add_seats_of(const claim& found, std::set<std::string>& addresses) const {
+  if (!found.rule) return;
+  const std::map<std::string, std::string> known = peers_.by_name();
+  const auto add = [&](const roster& all) {
+    for (const seat& each : all.seats) {
+      const bool is_known = each.name == options_.name || (known.contains(each.name) && !known.at(each.name).empty());
+      if (!is_known && !each.address.empty()) addresses.insert(each.address);
+    }
+  };
+  add(found.rule->now);
+  std::for_each(found.rule->before.begin(), found.rule->before.end(), add);
 }
 
 // The answers may name members that this node has not heard of, and others may call it meanwhile.
@@ -74,7 +95,8 @@ awaitable<detail::replies> basic_node<Env>::survey(bool doubts_own_log) {
                                std::none_of(so_far.begin(), so_far.end(), std::mem_fn(&summary::leads));
     return !misses_leader && core_.suffice(asked.from, so_far);
   };
-  const std::set<std::string> known = peers_.addresses();
+  std::set<std::string> known = peers_.addresses();
+  if (!doubts_own_log) add_seats_of(latest(), known);
   co_await peers_.ask_all(known, asked, is_enough, got);
   for (const summary& each : got.all) {
     if (each.latest().database != 0 && !each.is_legacy()) peers_.learn(each.name, each.address);
@@ -85,17 +107,30 @@ awaitable<detail::replies> basic_node<Env>::survey(bool doubts_own_log) {
     }
   }
   std::set<std::string> more = peers_.addresses();
+  for (const summary& each : got.all) add_seats_of(each.latest(), more);
   for (const std::string& where : known) more.erase(where);
   if (!more.empty()) co_await peers_.ask_all(more, asked, is_enough, got);
   for (summary& each : got.all) each.has_forked = each.has_forked || has_forked_from(each);
   co_return got;
 }
 
+// The member that shows the loss may be gone at the next comparison.
+template <environment Env>
+awaitable<void> basic_node<Env>::note_own_loss(const std::vector<summary>& members) {
+  const summary own = own_summary();
+  if (!own.holds() || !latest().rule->now.has(role_->directory)) co_return;
+  if (!succession::has_lost_own_records(own, members, own)) co_return;
+  forget_directory();
+  co_await store_role();
+}
+
 template <environment Env>
 awaitable<void> basic_node<Env>::compare() {
   co_await following_->come_to_rest();
   const detail::replies found = co_await survey(/*doubts_own_log=*/true);
+  co_await note_own_loss(found.all);
   const summary own = own_summary();
+  expect_members(found.all);
   const step next = core_.compared(own, found.all);
   take(next);
   if (next.next != step::to::fence) co_return;
@@ -121,8 +156,7 @@ awaitable<void> basic_node<Env>::carry_out(promotion& order) {
     require(core_.surveyed(own, found.all, order.forces));
     take({});
     co_await succeed(found.all, order);
-    loss_ = order.loss;
-    if (!loss_.empty()) program_.report({about::leader, true, "promoted with a possible loss: " + loss_});
+    if (!order.loss.empty()) program_.report({about::leader, true, "promoted with a possible loss: " + order.loss});
   } catch (const std::runtime_error& why) {
     if (tasks_.cancelled() || store_.has_failed()) throw;
     core_.abandon();
@@ -148,35 +182,22 @@ void basic_node<Env>::overrule(promotion& order, const std::runtime_error& why) 
   order.loss = std::string("the promotion was forced, so writes may be missing: ") + why.what();
 }
 
-// Until a leader has named the members, only silence shows that no follower has joined while this node was down.
-template <environment Env>
-duration basic_node<Env>::time_for_announcements() const {
-  if (rules().has_fixed_members) return duration::zero();
-  const bool has_old_list = is(phase::following) && tried_.first == 0;
-  return has_old_list ? patrol_interval * 5 : patrol_interval * 3 / 2;
-}
-
 // A leader that only refuses new connections still serves its clients. If it needs no follower, no promise stops it.
 template <environment Env>
-awaitable<void> basic_node<Env>::require_silence(time_point asked_at) {
+awaitable<bool> basic_node<Env>::hears_leader(time_point asked_at) {
   for (const time_point end = saturating_add(asked_at, options_.request_timeout); following_->is_connected();) {
     if (following_->has_heard_since(std::max(asked_at + last_words, env_.now() - options_.request_timeout)))
-      throw error(fault::unavailable, "the leader does not answer, but still sends to this node");
+      co_return true;
     if (env_.now() >= end) break;
     co_await sleep_for(env_, std::chrono::milliseconds(100));
   }
+  co_return false;
 }
 
 template <environment Env>
 awaitable<detail::replies> basic_node<Env>::prepare(promotion& order) {
   const time_point began = env_.now();
   detail::replies found = co_await survey(/*doubts_own_log=*/false);
-  const duration one_call = rules().has_fixed_members ? duration(0) : found.slowest;
-  const time_point all_have_called = started_at_ + time_for_announcements() + one_call;
-  if (env_.now() < all_have_called && std::none_of(found.all.begin(), found.all.end(), std::mem_fn(&summary::leads))) {
-    co_await sleep_for(env_, all_have_called - env_.now());
-    found = co_await survey(/*doubts_own_log=*/false);
-  }
   // A leader stops once its followers are silent. Of an earlier version, only that it does not answer is known.
   const time_point end = env_.now() + std::chrono::minutes(1);
   const auto ships_its_last = [&](const summary& each) {
@@ -195,8 +216,15 @@ awaitable<detail::replies> basic_node<Env>::prepare(promotion& order) {
     co_await sleep_for(env_, std::chrono::milliseconds(100));
     found = co_await survey(/*doubts_own_log=*/false);
   }
-  const bool has_met_leader = std::any_of(found.all.begin(), found.all.end(), std::mem_fn(&summary::leads));
-  if (!has_met_leader && !order.forces && own_summary().min_followers == 0) co_await require_silence(began);
+  const auto misses_leader = [&found] {
+    return std::none_of(found.all.begin(), found.all.end(), std::mem_fn(&summary::leads));
+  };
+  bool is_deaf =
+      misses_leader() && !order.forces && (goes_by_options() ? own_summary().min_followers : min_followers()) == 0;
+  if (is_deaf) is_deaf = co_await hears_leader(began);
+  if (is_deaf) found = co_await survey(/*doubts_own_log=*/false);  // it may have started meanwhile
+  if (is_deaf && misses_leader())
+    throw error(fault::unavailable, "the leader does not answer, but still sends to this node");
   try {
     if (found.refusal) std::rethrow_exception(found.refusal);
     require(core_.prospects(own_summary(), found.all, false));
@@ -270,35 +298,40 @@ awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, pr
     overrule(order, why);
   }
   if (const std::optional<claim>& unheard = core_.unheard(); unheard && order.loss.empty()) {
-    order.loss = "the last leader did not answer, so any writes that only it has are missing; it is " + unheard->leader;
+    const auto is_it = [&unheard](const summary& each) { return each.name == unheard->leader; };
+    const bool has_answered = unheard->leader == options_.name || std::any_of(members.begin(), members.end(), is_it);
+    order.loss = has_answered ? "the last leader has lost its data, so any writes that only it had are missing; it is "
+                              : "the last leader did not answer, so any writes that only it has are missing; it is ";
+    order.loss += unheard->leader;
   }
   if (order.forces && !order.loss.empty()) {  // the members that did not answer may have left for good
     role_->others.clear();
     for (const summary& each : members) peers_.learn(each.name, each.address);
   }
-  role_->min_followers = std::max(role_->min_followers, core_.inherited_min_followers());
-  // An epoch that this log lacks may have begun with a loss.
-  const bool lacks_epoch = std::any_of(members.begin(), members.end(),
-                                       [this](const summary& each) { return each.latest().epoch > latest().epoch; });
-  if (&order == promotion_.get() && !order.forces && order.loss.empty() && !lacks_epoch) {
-    lossless_epoch_ = core_.bid().epoch;
+  if (!order.loss.empty()) {
+    const index_t last = store_.summarize().last_write.index;
+    order.loss += "; the last write that this node has is record " + std::to_string(last);
   }
-  co_await begin_epoch(core_.bid().epoch);
+  origin from = core_.origin_of_bid();
+  from.loss = &order == promotion_.get() ? order.loss : own_origin().loss;
+  std::optional<group_rule> rule;
+  if (latest().rule) rule = core_.rule_of_bid(own_summary(), own_seat());
+  (rule ? rule->from : role_->from) = std::move(from);
+  if (goes_by_options()) role_->min_followers = std::max(role_->min_followers, core_.inherited_min_followers());
+  co_await begin_epoch(core_.bid().epoch, rule);
+  order.answers = members.size();
+  expect_members(members);
   core_.begun();
   take({});
-  const std::size_t expected = std::min<std::size_t>(role_->min_followers, members.size());
-  const time_point deadline = env_.now() + std::chrono::seconds(1);
-  while (is(phase::leading) && followers_.count() < expected && env_.now() < deadline)
-    co_await store_.wait_for_change(deadline);
 }
 
 // A record that the source lacks may have the same index, until this node has rewound.
 template <environment Env>
 awaitable<void> basic_node<Env>::fetch_up_to(position last) {
   const auto is_there = [&] {
-    const position at = state_.at();
+    const position at = store_.is_settled() ? log().last() : state_.at();
     return store_.snapshots().is_in_step() && at.epoch >= last.epoch && at.index >= last.index &&
-           log().position_at(last.index).value_or(last) == last && !state_.leaders().contradicts(last);
+           log().position_at(last.index).value_or(last) == last && !leaders().contradicts(last);
   };
   if (!is_there()) following_->hurry();
   const phase begun_in = core_.is();
@@ -321,6 +354,10 @@ std::string basic_node<Env>::explain(const step& refused) const {
   const std::string other = refused.about ? refused.about->name : std::string("another node");
   std::string known = options_.name;
   for (const auto& [name, where] : peers_.by_name()) known += ", " + name;
+  if (refused.among) {
+    known.clear();
+    for (const seat& each : refused.among->seats) known += (known.empty() ? "" : ", ") + each.name;
+  }
   switch (refused.why) {
     case obstacle::none: break;
     case obstacle::no_copy: return options_.name + " has no copy of the database yet; promote another follower";

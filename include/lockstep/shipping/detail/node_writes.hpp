@@ -11,12 +11,50 @@ void basic_node<Env>::require_writable() const {
   if (closing_.has_begun()) throw error(fault::unavailable, options_.name + " is stopping");
   if (!draining_.empty()) throw error(fault::unavailable, options_.name + " hands over");
   if (is(phase::comparing)) throw error(fault::unavailable, options_.name + " asks the others whether it still leads");
-  if (followers_.count() < min_followers()) {
-    throw error(fault::unavailable, "a write needs " + std::to_string(min_followers()) + " followers, and " +
-                                        std::to_string(followers_.count()) + " are connected");
-  }
+  if (followers_.counting() < min_followers()) throw error(fault::unavailable, missing_followers());
+  if (is_unreachable_) throw error(fault::unavailable, lockstep::detail::why_not_ready(env_, false, {}));
   if (!store_.trouble().empty()) throw error(fault::unavailable, store_.trouble());
   if (followers_.are_silent()) throw error(fault::unavailable, "too few followers have this leader's records");
+  if (must_change_ && write_failure_)
+    throw error(fault::unavailable, std::string("cannot write: ") + write_failure_->what());
+  if (is_changing()) throw error(fault::unavailable, "too few members have stored this leader's epoch");
+}
+
+template <environment Env>
+std::string basic_node<Env>::missing_followers() const {
+  const std::size_t connected = followers_.count(), counting = followers_.counting();
+  std::string text = "a write needs " + std::to_string(min_followers()) + " followers, and " +
+                     std::to_string(connected) + " are connected";
+  if (counting == connected) return text;
+  text += "; only " + std::to_string(counting) + " of them count. A new one must catch up";
+  std::string absent;
+  for (const seat& each : members()) {
+    if (each.name != options_.name && !followers_.counts(each.name)) absent += (absent.empty() ? "" : ", ") + each.name;
+  }
+  if (!absent.empty()) text += ", and enough members must store that it joins; absent: " + absent;
+  return text;
+}
+
+// Whether a write need only wait for a change that is making progress.
+template <environment Env>
+bool basic_node<Env>::awaits_change() const {
+  if (!is_changing() || !is(phase::leading) || closing_.has_begun() || !store_.trouble().empty()) return false;
+  if (must_change_) return !write_failure_ && !is_stalled();
+  return !followers_.are_silent() && (!store_.holds() || followers_.can_confirm());
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::change_within(time_point deadline) {
+  while (awaits_change() && env_.now() < deadline)
+    co_await store_.wait_for_change(std::min(deadline, env_.now() + patrol_interval));
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::become_current() {
+  co_await comparison();
+  if (!is_current()) co_await change_within(time_point::max());
+  if (!leads()) throw not_leader();
+  if (!is_current()) require_writable();
 }
 
 // No write must wait for its turn behind records that do not move.
@@ -27,8 +65,8 @@ void basic_node<Env>::update_intake() {
 
 template <environment Env>
 bool basic_node<Env>::moves_records() const {
-  return is_writer_ && !closing_.has_begun() && followers_.count() >= min_followers() && store_.trouble().empty() &&
-         !followers_.are_silent();
+  return is_writer_ && !closing_.has_begun() && !is_changing() && !is_unreachable_ && store_.trouble().empty() &&
+         followers_.counting() >= min_followers() && !followers_.are_silent();
 }
 
 template <environment Env>
@@ -36,7 +74,9 @@ awaitable<position> basic_node<Env>::commit_until(time_point deadline, std::span
                                                   record_kind kind) {
   std::size_t bytes = 0;
   for (const bytes_view each : payload) bytes += each.size();
-  if (is(phase::comparing) && options_.start != start_as::member) co_await comparison_within(deadline - env_.now());
+  const bool is_patient = options_.start != start_as::member;  // a member has stamped the record, and tries again
+  if (is_patient && is(phase::comparing)) co_await comparison_within(deadline - env_.now());
+  if (is_patient && is_changing()) co_await change_within(deadline);
   position at;
   try {
     require_writable();
@@ -56,6 +96,7 @@ awaitable<position> basic_node<Env>::commit_until(time_point deadline, std::span
       } else {
         co_await log().make_room();
       }
+      if (is_patient && is_changing()) co_await change_within(deadline);
     }
     require_writable();
     at = log().append(latest().epoch, payload, kind);
@@ -144,7 +185,7 @@ std::string basic_node<Env>::note_write_failure(const system_error& why, std::si
 
 template <environment Env>
 awaitable<void> basic_node<Env>::acknowledged(position at, std::size_t bytes, time_point deadline) {
-  const bool needs_followers = min_followers() != 0;
+  const bool needs_followers = followers_.are_awaited() || (!is_writer_ && min_followers() != 0);
   const std::uint64_t rewinds = log().rewinds(), tenure = tenures_;
   intake_.on_appended(at.index);
   try {
@@ -189,6 +230,7 @@ awaitable<void> basic_node<Env>::admit(std::string name, claim follower_claim) {
   if (follower_claim.leader != name) (void)co_await meet(follower);
   const bool is_successor = supplies_ && name == core_.promised().leader;
   if (!ships() || (!is_successor && (!is(phase::leading) || follower_claim.outranks(latest())))) throw not_leader();
+  if (needs_epoch_) throw error(fault::unavailable, options_.name + " cannot write the record that begins its epoch");
   if (name == options_.name) throw error(fault::invalid, "the follower has the leader's id");
   if (follower_claim.database != 0 && follower_claim.database != latest().database) {
     throw error(fault::other_history, options_.name + " has another database, or has lost its data; promote the " +
@@ -200,7 +242,7 @@ template <environment Env>
 awaitable<void> basic_node<Env>::serve(std::string name, basic_channel<Env>& connection) {
   if (!ships()) co_return;
   co_await followers_.serve(std::move(name), connection);
-  loyal_.clear();
+  peers_.doubt_all();
   update_intake();
 }
 

@@ -47,11 +47,16 @@ class ordering final : public lockstep::detail::fixed_ordering<Env>, basic_progr
   bool append(bytes_view command) override;
   awaitable<bool> confirm(position last, time_point deadline) override { return node_.confirm(last, deadline); }
   [[nodiscard]] index_t acknowledged() override;
+  [[nodiscard]] std::size_t copies() override { return node_.min_followers() + 1; }
+  [[nodiscard]] bool counts(node_id other) override {
+    if (other == options_.id) return node_.counts();
+    return !node_.latest().rule || node_.followers().counts(name_of(other));
+  }
 
-  [[nodiscard]] bool has_written() override { return empty_epochs() == 0; }
-  // An earlier epoch without a record may have lost records too: its leader stopped before it began a history.
-  [[nodiscard]] bool may_lack_records() override { return empty_epochs() > 1 || !node_.has_lost_nothing(); }
+  [[nodiscard]] bool has_written() override;
+  [[nodiscard]] bool may_lack_records() override { return node_.may_lack_writes(); }
   [[nodiscard]] bool is_receiving(node_id successor, index_t record) override;
+  [[nodiscard]] bool receives_long_record() override { return node_.following().receives_long_frame(); }
   awaitable<replicated::group_answer> take_lead(bool forces, time_point deadline) override;
   /// See basic_member::keep_leading().
   awaitable<void> keep_leading();
@@ -76,13 +81,13 @@ class ordering final : public lockstep::detail::fixed_ordering<Env>, basic_progr
   awaitable<void> found_if_new();
   awaitable<void> serve_follower(basic_channel<Env>& from);
   awaitable<void> serve_copies(basic_channel<Env>& to);
-  [[nodiscard]] index_t empty_epochs();
 
   void on_applied() override { parts_.end_batch(); }
   void report(const replicated::member_event& event) override {
     if (options_.on_event) options_.on_event(event);
   }
   void changed() override;
+  void received(index_t first, index_t last, std::size_t bytes) override;
   void caught_up(const position& /*at*/) override {
     retries_.reset();
     reported_.clear();

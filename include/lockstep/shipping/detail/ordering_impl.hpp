@@ -199,9 +199,11 @@ awaitable<void> ordering<Env>::serve_follower(basic_channel<Env>& from) {
   const std::string name = name_of(from.peer().node);
   welcome answer;
   try {
-    if (!options_.members.contains(from.peer().node)) throw error(fault::invalid, name + " is no member");
+    const std::vector<seat> counting = node_.members();
+    const bool counts = std::any_of(counting.begin(), counting.end(), [&](const seat& it) { return it.name == name; });
+    if (!counts && !options_.members.contains(from.peer().node)) throw error(fault::invalid, name + " is no member");
     co_await node_.admit(name, theirs);
-    answer.leaders = state_.leaders();
+    answer.leaders = node_.leaders();
   } catch (const error& why) {
     answer.refusal = why.what();
   }
@@ -224,6 +226,19 @@ void ordering<Env>::changed() {
   const bool was_following = std::exchange(is_following_, node_.following().is_connected());
   if (is_following_ && !was_following)
     report({about::leader, false, "following the leader at " + node_.leader_address()});
+}
+
+// A command may be applied long after it has arrived, and log time runs from its arrival.
+template <environment Env>
+void ordering<Env>::received(index_t first, index_t last, std::size_t /*bytes*/) {
+  if (!node_.store().holds()) return;
+  const position written = node_.store().last_write();
+  if (written.index < first || written.index > last) return;
+  typename basic_append_log<Env>::read_place place;
+  place.next = written.index;
+  const record_batch found = node_.log().read(place, 1, visibility::staged);
+  parts_.clock().follow(written.index, lockstep::detail::timestamp_of((*found.begin()).payload).value_or(0));
+  parts_.clock().cover(written.epoch);
 }
 
 template <environment Env>
@@ -271,13 +286,13 @@ bool ordering<Env>::append(bytes_view command) {
 template <environment Env>
 index_t ordering<Env>::acknowledged() {
   const index_t durable = node_.log().acked().index;
-  return node_.min_followers() == 0 ? durable : std::min(durable, node_.followers().confirmed());
+  return node_.followers().are_awaited() ? std::min(durable, node_.followers().confirmed()) : durable;
 }
 
 template <environment Env>
-index_t ordering<Env>::empty_epochs() {
+bool ordering<Env>::has_written() {
   const history known = node_.store().summarize();
-  return known.last.index - known.last_write.index;
+  return known.last.index == known.last_write.index;
 }
 
 template <environment Env>

@@ -1,18 +1,12 @@
 // peers: the other members that a shipping node knows, and how it asks one or all of them.
 #pragma once
 
+#include "lockstep/shipping/detail/older_peers.hpp"
 #include "lockstep/shipping/detail/role_file.hpp"
 
 #include <set>
 
 namespace lockstep::shipping::detail {
-
-/// The address at which a node that has called from `seen_at` can be called back.
-inline std::string reachable_address(const std::string& announced, const std::string& seen_at) {
-  const std::optional<address> own = address::parse(announced), seen = address::parse(seen_at);
-  if (!own || !seen || !own->is_wildcard() || seen->is_unix()) return announced;
-  return address(seen->host, own->port).to_string();
-}
 
 /// The claim with the address that `witness` has for its leader. The one in the log may be old, or a wildcard.
 inline claim locate(claim leader, const summary& witness) {
@@ -21,16 +15,15 @@ inline claim locate(claim leader, const summary& witness) {
   return leader;
 }
 
-/// What a node of an earlier version has told.
-inline summary legacy_summary(const standing& told, const std::string& where) {
-  summary made;
-  made.name = told.leads ? told.latest.leader : where;
-  made.address = where;
-  made.is = told.leads ? phase::leading : phase::following;
-  made.leader.owns_latest = told.leads;
-  made.log.leaders.latest = told.latest;
-  return made;
-}
+inline constexpr std::size_t most_members = 64;
+inline constexpr const char* not_counted_text =
+    "this node does not count yet: too few members have stored that it joins";
+
+/// What a leader knows of the node at one address.
+struct peer {
+  bool is_loyal = false;  ///< it follows this leader, and has heard its present list
+  bool is_asked = false;  ///< a call is under way
+};
 
 struct replies {
   std::vector<summary> all;    ///< one for each member
@@ -64,13 +57,18 @@ class peers {
     return all;
   }
 
+  [[nodiscard]] peer& at(const std::string& where) { return by_address_[where]; }
+  void doubt_all() {
+    for (auto& each : by_address_) each.second.is_loyal = false;
+  }
+
   /// @return whether that is news.
   bool learn(const std::string& name, const std::string& where) {
     std::map<std::string, std::string>& known = role_->others;
     if (!learns() || where.empty() || name == options_.name || where == options_.address) return false;
     if (const auto found = known.find(name); found != known.end() && found->second == where) return false;
     std::erase_if(known, [&where](const auto& each) { return each.second == where; });
-    if (known.size() >= most_learned && !known.contains(name)) return false;
+    if (known.size() >= most_members && !known.contains(name)) return false;
     known[name] = where;
     return true;
   }
@@ -83,8 +81,7 @@ class peers {
 
   /// @return nothing if the node does not answer. @throws its refusal.
   awaitable<std::optional<summary>> ask(std::string where, question asked) {
-    std::optional<summary> answer = co_await program_.consult(where, asked);
-    if (answer && answer->is_legacy()) answer = co_await ask_legacy(where, asked);
+    std::optional<summary> answer = co_await consult_any_release(program_, where, asked);
     if (answer) answer->address = where;
     co_return answer;
   }
@@ -100,7 +97,6 @@ class peers {
   }
 
  private:
-  static constexpr std::size_t most_learned = 64;
   struct round {
     std::size_t unanswered;
     time_point began;
@@ -108,29 +104,6 @@ class peers {
   };
 
   [[nodiscard]] bool learns() const { return options_.start != start_as::member && !options_.address.empty(); }
-
-  // Such a node steps down for any higher claim that it hears of, and promises only if it has led.
-  awaitable<std::optional<summary>> ask_legacy(const std::string& where, const question& asked) {
-    standing own;
-    if (asked.from.leads()) own = {asked.from.latest(), true};
-    own.latest.address = asked.from.address;
-    const std::optional<standing> theirs = co_await program_.meet(where, own);
-    if (!theirs) co_return std::nullopt;
-    summary made = legacy_summary(*theirs, where);
-    std::optional<handed_over> handed;
-    if (asked.wanted.epoch != 0) handed = co_await program_.hand_over(where, asked.wanted);
-    std::optional<position> last;
-    if (handed) {
-      last = handed->last;
-      made.is = phase::following;
-      made.promised = asked.wanted;
-    } else if (theirs->latest.database != 0) {
-      last = co_await program_.last_of(where);
-    }
-    made.leader.is_stopping = !last;
-    made.log.last = made.log.last_write = made.leader.durable = last.value_or(position());
-    co_return made;
-  }
 
   awaitable<void> ask_into(std::string where, const question& asked, round& of, replies& into) {
     try {
@@ -164,6 +137,7 @@ class peers {
   role_file<Env>& role_;
   basic_program<Env>& program_;
   timed_waits<Env> replied_;
+  std::map<std::string, peer> by_address_;
 };
 
 }  // namespace lockstep::shipping::detail

@@ -19,13 +19,18 @@ struct role {
 
   last_role is = last_role::given;
   claim promised;
-  std::string led_as;   ///< its name in the last epoch that it began
-  claim successor;      ///< the last other leader or candidate that it has heard of
-  position must_reach;  ///< until then its log is not filled. not_known: what its next leader has
-  std::uint64_t min_followers = 0;
+  std::string led_as;               ///< its name in the last epoch that it began
+  claim successor;                  ///< the last other leader or candidate that it has heard of
+  position must_reach;              ///< until then its log is not filled. not_known: what its next leader has
+  std::uint64_t min_followers = 0;  ///< while the group goes by its options
   std::string name;
   std::string address;                        ///< its own. A leader's copy that runs elsewhere does not call the others
   std::map<std::string, std::string> others;  ///< the members that it has learned of, and their addresses
+
+  std::uint64_t directory = 0;     ///< see seat. 0: the file is new, or of 0.4.0
+  bool has_older_members = false;  ///< see summary_details
+  std::uint64_t proposed = 0;      ///< the min_followers of its last start
+  origin from{};                   ///< of its last promotion, for a claim without a rule
 };
 
 /// @param last  the end of the node's log.

@@ -22,35 +22,54 @@ inline bool succession::promise(const summary& self, const claim& candidate) {
 
 inline bool succession::may_follow(const summary& self, const claim& leader) {
   const auto allows = [&leader](const claim& known) {
-    return known.database != leader.database || known.epoch < leader.epoch || known.is(leader);
+    return known.database != leader.database || known.epoch < leader.epoch || known.is(leader) ||
+           (known.epoch == leader.epoch && known.promoted_in() < leader.promoted_in());
   };
   const bool is_judged = self.rule == lost_writes::judged || self.rule == lost_writes::unwanted;
   return allows(self.promised) && (is_judged || allows(self.latest()));
 }
 
-inline bool succession::may_rewind(const summary& self, const claim& source, index_t shared) {
-  if (self.rule != lost_writes::kept || self.log.last_write.index <= shared) return true;
-  return source.epoch > self.log.last_write.epoch;
+inline truncation succession::truncation_for(const summary& self, const claim& source, index_t shared) {
+  const position& kept = self.kept();
+  if (kept.index <= shared) return self.holds() ? truncation::unapplied : truncation::given_up;
+  const bool is_reported = source.epoch == 0 || source.lossy_epoch() > kept.epoch;  // 0: a CityHall leader of 0.3.0
+  return is_reported || self.rule != lost_writes::kept ? truncation::given_up : truncation::refused;
 }
 
 // --- comparing two logs. A fork is known only between this node and another.
 
-inline bool succession::lacks_writes(const summary& own, const summary& one, const summary& of) {
+inline bool succession::lacks(const summary& own, const summary& one, const summary& of, const position& record) {
   const bool has_forked = (&one == &own && of.has_forked) || (&of == &own && one.has_forked);
-  return has_forked || !one.log.has_writes_of(of.log);
-}
-
-inline bool succession::is_better(const summary& own, const summary& one, const summary& than) {
-  return one.log.rank() > than.log.rank() && lacks_writes(own, than, one);
+  return has_forked || !one.log.has(record, of.log);
 }
 
 inline bool succession::diverge(const summary& own, const summary& one, const summary& other) {
   const bool are_merged = one.rule == lost_writes::merged && other.rule == lost_writes::merged;
-  return !are_merged && lacks_writes(own, one, other) && lacks_writes(own, other, one);
+  return !are_merged && lacks(own, one, other, other.kept()) && lacks(own, other, one, one.kept());
+}
+
+// Whether `one` has writes that a client may have seen, and that `to` neither has nor has replaced with a warning.
+inline bool succession::would_lose(const summary& own, const summary& one, const summary& to) {
+  const bool has_replaced = std::min(to.latest().lossy_epoch(), to.kept().epoch) > one.kept().epoch;
+  return !has_replaced && lacks(own, to, one, one.kept());
+}
+
+// A confirmed claim makes the records before it acknowledged, so claims count where followers acknowledge.
+inline bool succession::is_better(const summary& own, const summary& one, const summary& than) {
+  if (have_rule(one, than) && would_lose(own, one, than) != would_lose(own, than, one))
+    return would_lose(own, one, than);
+  if (!one.holds() && !than.holds()) return one.log.rank() > than.log.rank() && lacks(own, than, one, one.kept());
+  const auto rank = [](const summary& of) {
+    return std::tuple(of.log.last.epoch, of.latest().promoted_in(), of.log.last.index);
+  };
+  return rank(one) > rank(than);
 }
 
 inline bool succession::conflict(const summary& self, const summary& first, const summary& other) const {
-  return reign(first.log.last_write.epoch) == reign(other.log.last_write.epoch) && diverge(self, first, other);
+  const bool is_undecided = have_rule(first, other)
+                                ? would_lose(self, first, other) && would_lose(self, other, first)
+                                : reign(first.log.last_write.epoch) == reign(other.log.last_write.epoch);
+  return is_undecided && diverge(self, first, other);
 }
 
 // Also: one of them has returned with a later epoch, and waits because the other has gone on.
@@ -80,41 +99,19 @@ inline bool succession::knows_successor(const summary& own, const summary& other
   return !other.leader.owns_latest || (is_better(own, other, own) && diverge(own, own, other));
 }
 
-// With learned members, a promotion may have missed some. Until its first write the successor can make up for that.
-inline bool succession::may_recount(const summary& own, const summary& other) const {
-  if (options_.has_fixed_members || forces_ || surveyed_.empty()) return false;
-  if (own.log.last_write.epoch == own.latest().epoch || other.is_legacy() || other.latest().database == 0) return false;
-  return other.highest().epoch < own.latest().epoch && other.leader_instance != own.instance;
-}
-
-// Whether `other` knows a member or a min_followers that the last promotion did not.
-inline bool succession::has_news(const summary& other) const {
-  const auto was_known = [this](const std::string& name) {
-    const auto knows = [&name](const summary& each) { return each.name == name || each.others.contains(name); };
-    return std::any_of(surveyed_.begin(), surveyed_.end(), knows);
-  };
-  const auto has_its_number = [&other](const summary& each) { return each.min_followers == other.min_followers; };
-  return std::none_of(surveyed_.begin(), surveyed_.end(), has_its_number) || !was_known(other.name) ||
-         std::any_of(other.others.begin(), other.others.end(),
-                     [&](const auto& each) { return !was_known(each.first); });
-}
-
-inline bool succession::has_miscounted(const summary& own, const summary& other) const {
-  return other.min_followers != 0 && may_recount(own, other) && has_news(other);
-}
-
 // `other` does not lead. It has writes for this leader to fetch, or a claim that leads nowhere keeps it from following.
 inline bool succession::needs_new_epoch(const summary& own, const summary& other) const {
   if (other.address.empty() || other.rule == lost_writes::unwanted || conflict(own, own, other)) return false;
   const bool is_of_this_reign = reign(other.log.last_write.epoch) >= reign(own.latest().epoch);
-  const bool was_missed = may_recount(own, other) && (other.min_followers != 0 || has_news(other));
-  if (is_better(own, other, own) && (own.leader.by == mandate::none || is_of_this_reign || was_missed)) return true;
-  if (has_miscounted(own, other)) return true;
+  const bool cannot_truncate =
+      have_rule(own, other) && would_lose(own, other, own) && own.latest().lossy_epoch() <= other.kept().epoch;
+  if (is_better(own, other, own) && (own.leader.by == mandate::none || is_of_this_reign || cannot_truncate))
+    return true;
   if (other.is_legacy() || other.has_leader) return false;
   if (may_follow(other, own.latest()) && other.latest().epoch <= own.latest().epoch) return false;
   const claim& highest = other.highest();
   const bool is_its_own = highest.is(other.latest()) ? other.leader.owns_latest : highest.leader == other.name;
-  return is_its_own || reign(highest.epoch) == reign(own.latest().epoch);
+  return is_its_own || highest.promoted_in() != highest.epoch || reign(highest.epoch) == reign(own.latest().epoch);
 }
 
 // Its candidate has failed. Or two leaders have judged by summaries of different ages, and both have given way.
@@ -137,7 +134,9 @@ inline step succession::met(const summary& self, const summary& other) {
   if (other.is_returning() || other.is_candidate()) return {};  // that node decides
   if (phase_ == phase::following) return has_stepped_down_in_vain(self, other) ? enter({to::compare}) : step();
   if (phase_ != phase::leading) return {};
-  const bool has_lost_records = other.has_forked && other.log.last_write.epoch == self.latest().epoch;
+  const bool has_lost_records = (other.has_forked && other.log.last_write.epoch == self.latest().epoch) ||
+                                (other.latest().rule && other.latest().leader == self.name &&
+                                 other.latest().promoted_in() == self.latest().promoted_in());
   if ((other.leads() || (has_lost_records && other.rule == lost_writes::kept)) && conflict(self, self, other)) {
     return enter({to::refuse, obstacle::conflict, &other});
   }
@@ -185,10 +184,13 @@ inline step succession::compared(const summary& self, answers others) {
     if (is_led_elsewhere) return enter({to::refuse, obstacle::other_leader, &each});
   }
   result = prospects(self, others, false);
+  is_renewal_ = true;
   if (result.next == to::fence) return stand(self, others, false);
-  const auto shows_miscount = [&](const summary& each) { return has_miscounted(self, each); };
-  if (std::any_of(others.begin(), others.end(), shows_miscount)) return enter(result);
-  return enter(has_epoch && &best_of(self, others, false) == &self ? step{to::lead} : result);
+  // A follower may have records that this leader sent and then lost in a crash. It has not acknowledged those.
+  const summary& best = best_of(self, others, false);
+  const bool lacks_only_tail =
+      best.holds() && best.latest().is(self.latest()) && !has_lost_own_records(self, others, self);
+  return enter(has_epoch && (&best == &self || lacks_only_tail) ? step{to::lead} : result);
 }
 
 inline step succession::enter(step next) {
@@ -203,47 +205,108 @@ inline step succession::enter(step next) {
 
 // --- a successor
 
-// A leader that lacks writes of its own epoch has an older copy of its directory, and counts no more than an empty one.
-inline step succession::count(const summary& own, answers others) const {
-  const auto counts = [&](const summary& member) {
-    const auto shows_loss = [&member](const summary& each) {
-      return each.latest().is(member.latest()) && each.log.last.index > member.log.last.index;
+// A leader that lacks records which it had synced has an older copy of its directory. It counts like an empty one.
+inline bool succession::has_lost_own_records(const summary& self, answers others, const summary& member) {
+  const auto shows_loss = [&](const summary& each) {
+    const claim &its = each.latest(), &last = member.latest();
+    if (&each == &member || its.leader != last.leader || its.promoted_in() != last.promoted_in()) return false;
+    if (!each.holds()) return each.log.last.index > member.log.last.index;
+    return its.epoch > last.epoch || lacks(self, member, each, each.kept());
+  };
+  return member.leader.owns_latest && !member.leads() &&
+         (shows_loss(self) || std::any_of(others.begin(), others.end(), shows_loss));
+}
+
+inline bool succession::is_confirmed(const summary& own, answers others, const claim& wanted) {
+  const auto knows = [&wanted](const summary& each) {
+    return each.latest().is(wanted) && each.details && each.details->is_confirmed;
+  };
+  return knows(own) || std::any_of(others.begin(), others.end(), knows);
+}
+
+// Members that cannot promise, or that may have left for good, do not hold up a leader's handover.
+inline bool succession::is_handover(const summary& own, answers others) const {
+  const answers known = own.is_candidate() ? answers(surveyed_) : others;
+  if (options_.has_fixed_members && std::none_of(known.begin(), known.end(), std::mem_fn(&summary::is_legacy)))
+    return false;
+  const auto leader = std::find_if(known.begin(), known.end(), std::mem_fn(&summary::leads));
+  if (leader == known.end()) return false;
+  const auto is_it = [&leader](const summary& each) { return each.address == leader->address; };
+  const auto has_rival = [&led = leader->latest()](const summary& each) {
+    return led.rule && each.highest().epoch >= led.epoch && !each.highest().is(led);
+  };
+  return std::any_of(others.begin(), others.end(), is_it) && std::none_of(known.begin(), known.end(), has_rival) &&
+         (own.is_candidate() || !has_rival(own));
+}
+
+inline auto succession::count_seats(const summary& own, answers others, const roster& among) const -> tally {
+  step made{step::to::fence, obstacle::none, nullptr, 0, among.promises(), &among};
+  // Where each member stores each write, one that loses its disk stands in for itself, without its promise.
+  const bool has_seat = own.details && among.has(own.details->directory);
+  if (made.needed == 1 && among.seats.size() > 1 && !has_seat) made.needed = 2;
+  bool has_all = true;  // so no better log exists
+  for (const seat& place : among.seats) {
+    const auto holds_it = [&](const summary& each) {
+      return each.details && each.details->directory == place.directory && !has_lost_own_records(own, others, each);
     };
-    const bool has_lost = shows_loss(own) || std::any_of(others.begin(), others.end(), shows_loss);
-    return member.log.is_filled && !(member.leader.owns_latest && !member.leads() && has_lost);
+    const auto has_name = [&place](const summary& each) { return each.name == place.name; };
+    made.counted += holds_it(own) || std::any_of(others.begin(), others.end(), holds_it) ? 1 : 0;
+    has_all = has_all && (has_name(own) || std::any_of(others.begin(), others.end(), has_name));
+  }
+  if (made.counted >= made.needed) return {made, true};
+  // Any other successor has a promise from one of so many members.
+  if (has_all || (made.counted >= among.copies() && is_handover(own, others))) return {made};
+  made.next = step::to::refuse;
+  made.why = obstacle::too_few;
+  return {made};
+}
+
+// No record names the members. Unless the group goes by its options, this node only proposes its number.
+inline auto succession::count_names(const summary& own, answers others) const -> tally {
+  const auto counts = [&](const summary& each) {
+    return each.log.is_filled && !has_lost_own_records(own, others, each);
   };
   std::size_t members = std::max(own.others.size() + 1, options_.least_members);
   std::uint64_t min_followers = own.min_followers;
   for (const summary& each : others) {
     members = std::max(members, each.others.size() + 1);
     // A member that was down may have missed a change of the number. The lower one needs more promises.
-    if (each.min_followers != 0 && (min_followers == 0 || each.min_followers < min_followers))
+    if (own.goes_by_options() && each.min_followers != 0 && (min_followers == 0 || each.min_followers < min_followers))
       min_followers = each.min_followers;
   }
   step made{step::to::fence};
   made.counted = (counts(own) ? 1 : 0) + static_cast<std::size_t>(std::count_if(others.begin(), others.end(), counts));
   made.needed = min_followers == 0 ? 0 : members - std::min<std::size_t>(min_followers, members - 1);
-  const bool has_all = others.size() + 1 >= members;  // so no better log exists
-  if (made.counted >= made.needed || has_all) return made;
-
-  // Members that cannot promise, or that may have left for good, do not hold up a leader's handover.
-  const auto hands_over = [&](const summary& each) {
-    const auto has_led = [&each](const summary& then) { return then.leads() && then.address == each.address; };
-    return each.leads() || (own.is_candidate() && std::any_of(surveyed_.begin(), surveyed_.end(), has_led));
-  };
-  const answers known = own.is_candidate() ? answers(surveyed_) : others;
-  const bool is_open =
-      !options_.has_fixed_members || std::any_of(known.begin(), known.end(), std::mem_fn(&summary::is_legacy));
-  if (is_open && std::any_of(others.begin(), others.end(), hands_over)) return made;
+  if (made.counted >= made.needed)
+    return {made, made.needed != 0 && options_.has_fixed_members && own.goes_by_options()};
+  if (others.size() + 1 >= members || is_handover(own, others)) return {made};
   made.next = step::to::refuse;
   made.why = obstacle::too_few;
-  return made;
+  return {made};
 }
 
-inline bool succession::suffice(const summary& self, answers others) const {
-  const step found = count(self, others);
-  return options_.has_fixed_members && found.needed != 0 && found.counted >= found.needed;
+// The best log lacks the newest claim only after a forced change, or a promotion without min_followers.
+inline auto succession::count(const summary& own, answers others) const -> tally {
+  const claim& best = best_of(own, others, false).latest();
+  const claim* newest = own.latest().outranks(best) ? &own.latest() : &best;
+  for (const summary& each : others) newest = each.latest().outranks(*newest) ? &each.latest() : newest;
+  if (!best.rule && !newest->rule) return count_names(own, others);
+
+  tally all{{step::to::fence}, true};
+  const auto add = [&all](const tally& part) {
+    if (all.result.next != step::to::refuse) all.result = part.result;
+    all.covers = all.covers && part.covers;
+  };
+  for (const claim* const found : {&best, newest}) {
+    const bool has_followers = found->rule && found->rule->now.min_followers != 0;
+    add(has_followers ? count_seats(own, others, found->rule->now) : tally{count_names(own, others).result});
+    if (!found->rule || is_confirmed(own, others, *found)) continue;
+    for (const roster& each : found->rule->before) add(count_seats(own, others, each));
+  }
+  return all;
 }
+
+inline bool succession::suffice(const summary& self, answers others) const { return count(self, others).covers; }
 
 // By force, this node's side of a conflict wins.
 inline const summary& succession::best_of(const summary& own, answers others, bool forces) const {
@@ -269,11 +332,12 @@ inline step succession::prospects(const summary& self, answers others, bool forc
   if (forces) return {step::to::fence};
   for (const summary& each : others) {
     if (each.is_candidate()) return {step::to::refuse, obstacle::other_candidate, &each};
-    if (options_.has_fixed_members && each.log.is_filled && each.min_followers != self.min_followers) {
+    const bool must_agree = options_.has_fixed_members && self.goes_by_options() && each.goes_by_options();
+    if (must_agree && each.log.is_filled && each.min_followers != self.min_followers) {
       return {step::to::refuse, obstacle::other_guarantee, &each};
     }
   }
-  const step counted = count(self, others);
+  const step counted = count(self, others).result;
   return counted.next == step::to::refuse ? counted : find_conflict(self, others);
 }
 
@@ -281,6 +345,7 @@ inline step succession::surveyed(const summary& self, answers others, bool force
   const step found = prospects(self, others, forces);
   if (found.next != step::to::fence) return found;
   mandate_ = others.empty() ? mandate::alone : mandate::backed;
+  is_renewal_ = false;
   return stand(self, others, forces);
 }
 
@@ -314,26 +379,30 @@ inline step succession::check_promises(const summary& own, answers others) {
     const auto is_it = [&member](const summary& each) { return each.address == member.address; };
     return is_it(own) || std::any_of(given.begin(), given.end(), is_it);
   };
-  const bool is_covered = suffice(own, given);
+  promisers_ = given;
+  is_covered_ = suffice(own, given);
   claim last;
   for (const summary& each : surveyed_) {
     if (each.highest().epoch > last.epoch) last = each.highest();
-    const bool is_needed = each.leads() ? !is_covered : is_better(own, each, best_of(own, given, false));
+    const bool is_needed = each.leads() ? !is_covered_ : is_better(own, each, best_of(own, given, false));
     if (is_needed && !has_promised(each) && !forces_) return {step::to::refuse, obstacle::not_fenced, &each};
   }
   // If the last claim never began, the one before it may have writes.
   claim begun;
-  for (const summary& each : surveyed_) begun = each.latest().epoch > begun.epoch ? each.latest() : begun;
+  for (const summary& each : surveyed_) {
+    if (std::pair(each.latest().epoch, each.latest().promoted_in()) > std::pair(begun.epoch, begun.promoted_in()))
+      begun = each.latest();
+  }
   unheard_.reset();
   for (const claim* const leader : {&begun, &last}) {
     const auto made_it = [&](const summary& each) {
       const bool owns =
           leader->is(begun) ? each.leader.owns_latest && each.latest().is(begun) : each.name == leader->leader;
-      return owns && has_promised(each);
+      return owns && has_promised(each) && !has_lost_own_records(surveyed_.back(), surveyed_, each);
     };
-    if (!is_covered && std::none_of(surveyed_.begin(), surveyed_.end(), made_it)) unheard_ = *leader;
+    if (!is_covered_ && std::none_of(surveyed_.begin(), surveyed_.end(), made_it)) unheard_ = *leader;
   }
-  return forces_ ? step{step::to::fence} : count(own, given);
+  return forces_ ? step{step::to::fence} : count(own, promisers_).result;
 }
 
 inline step succession::fenced(const summary& self, answers others) {
@@ -359,6 +428,39 @@ inline step succession::fenced(const summary& self, answers others) {
   if (self.latest().database != 0) return {step::to::begin};
   abandon();
   return {step::to::refuse, obstacle::no_copy};
+}
+
+// A leader that fetches without an operator's word has lost records. An epoch that the log lacks may have lost some
+// too.
+inline origin succession::origin_of_bid() const {
+  origin made{bid_.epoch, bid_.epoch};
+  if (forces_ || unheard_ || (is_renewal_ && !is_covered_)) return made;
+  made.lossy_epoch = 0;
+  for (const std::vector<summary>* const all : {&surveyed_, &promisers_}) {
+    for (const summary& each : *all) made.lossy_epoch = std::max(made.lossy_epoch, each.latest().lossy_epoch());
+  }
+  return made;
+}
+
+// By force, the members that did not answer lose their seats unless the options list them: they may have left for good.
+inline group_rule succession::rule_of_bid(const summary& self, const seat& own) const {
+  const group_rule& last = *self.latest().rule;
+  roster next = last.now;
+  if (!next.has(own.directory)) take_seat(next, own);
+  if (!forces_ || is_covered_) return last.followed_by(next, is_confirmed(self, promisers_, self.latest()));
+  if (options_.has_fixed_members) return {next};
+  group_rule made{{next.min_followers, {}}};
+  for (const seat& place : next.seats) {
+    const auto holds_it = [&place](const summary& each) {
+      return each.details && each.details->directory == place.directory;
+    };
+    if (holds_it(self) || std::any_of(promisers_.begin(), promisers_.end(), holds_it)) {
+      made.now.seats.push_back(place);
+    } else {
+      made.overruled.push_back(place.name);
+    }
+  }
+  return made;
 }
 
 inline std::uint64_t succession::inherited_min_followers() const {

@@ -36,6 +36,11 @@ class fixed_ordering {
   /// The last record of this leader's log that is acknowledged, applied or not.
   [[nodiscard]] virtual index_t acknowledged() = 0;
 
+  /// How many members must store a write, this leader included.
+  [[nodiscard]] virtual std::size_t copies() { return parts().room().copies(); }
+  /// Whether that member is among those that may. A follower knows that only of itself.
+  [[nodiscard]] virtual bool counts(node_id /*other*/) { return true; }
+
   // --- a change of leader
 
   /// Whether this leader, which has applied its whole log, has written a command in its term.
@@ -44,6 +49,8 @@ class fixed_ordering {
   [[nodiscard]] virtual bool may_lack_records() = 0;
   /// Whether that member is connected to this leader, can be promoted, and lacks the record.
   [[nodiscard]] virtual bool is_receiving(node_id /*successor*/, index_t /*record*/) { return false; }
+  /// Whether this follower does. It may not have applied the records before that one yet.
+  [[nodiscard]] virtual bool receives_long_record() { return false; }
   /// @return as its result, why writes may be missing.
   virtual awaitable<replicated::group_answer> take_lead(bool forces, time_point deadline) = 0;
 

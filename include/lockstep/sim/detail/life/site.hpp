@@ -197,6 +197,7 @@ class site {
 
   /// Returns at once. Under shipping this is a promotion.
   console::outcome begin_transfer(machine& to, bool forces = false, duration limit = 15s) {
+    if (!may_promote(to)) return shell.begin([](env&) { return decline("a leader has warned against it"); });
     tell(to, forces ? "is asked to lead, by force" : "is asked to lead");
     may_need_promotion = true;
     may_have_forked = may_have_forked || forces || acknowledges_alone();
@@ -247,6 +248,7 @@ class site {
       enemy.note(protocol_event::new_leader, it);
     }
   }
+  virtual bool may_promote(machine& /*it*/) { return true; }
   virtual void will_transfer(machine& /*to*/, bool /*forces*/, duration /*limit*/) {}
   virtual void has_transferred(machine& /*to*/, duration /*asked_at*/, const replicated::group_answer& /*done*/) {}
   virtual void has_changed(raft::change_type /*type*/, const machine& /*it*/) {}
@@ -254,6 +256,10 @@ class site {
   virtual void look_after_members() {}
 
  private:
+  static awaitable<void> decline(const char* why) {
+    throw system_error(generic_error(std::errc::operation_not_permitted), why);
+    co_return;
+  }
   static awaitable<void> send_change(env& on, replicated::client_options options, raft::change asked) {
     client by(on, options);
     const replicated::group_answer done = co_await by.change(asked, 4s);

@@ -1,0 +1,224 @@
+// A leader with followers: the members that count and min_followers stand in the log.
+#include "lockstep/shipping/rule.hpp"
+
+#include "state/members.hpp"
+
+namespace lockstep::scenarios::state_group {
+namespace {
+
+using shipping::seat;
+using testing::ElementsAre;
+using testing::HasSubstr;
+using testing::Not;
+
+// --- the arithmetic
+
+const seat first{"a", "a:1", 1}, second{"b", "b:1", 2}, third{"c", "c:1", 3};
+const seat second_emptied{"b", "b:1", 20}, second_elsewhere{"b", "d:1", 21};
+
+index_t stored(const shipping::roster& by, const std::vector<shipping::stored_copy>& copies) {
+  return by.stored_by(copies);
+}
+
+TEST(shipping_roster, counts_the_leader_and_min_followers_of_the_seats) {
+  const std::vector<shipping::stored_copy> copies{{&first, 9}, {&second, 7}, {&third, 5}};
+  EXPECT_EQ(stored({1, {first, second, third}}, copies), 7U);
+  EXPECT_EQ(stored({2, {first, second, third}}, copies), 5U);
+  EXPECT_EQ(stored({1, {first, third}}, copies), 5U);
+  EXPECT_EQ(stored({1, {first, second}}, {{&first, 9}, {&third, 9}}), 0U);
+}
+
+TEST(shipping_roster, lets_a_new_directory_stand_in_only_if_no_other_seat_can) {
+  EXPECT_EQ(stored({1, {first, second, third}}, {{&first, 9}, {&second_emptied, 9}, {&third, 5}}), 5U);
+  EXPECT_EQ(stored({1, {first, second}}, {{&first, 9}, {&second_emptied, 7}}), 7U);
+  EXPECT_EQ(stored({1, {first, second}}, {{&first, 9}, {&second_elsewhere, 9}}), 0U);
+}
+
+TEST(shipping_rule, a_change_needs_the_old_roster_until_it_is_confirmed) {
+  const shipping::group_rule old{{2, {first, second, third}}};
+  shipping::group_rule next = old.followed_by({1, old.now.seats}, true);
+  const std::vector<shipping::stored_copy> copies{{&first, 9}, {&second, 9}};
+  EXPECT_EQ(next.stored_by(copies, false), 0U);
+  EXPECT_EQ(next.stored_by(copies, true), 9U);
+  EXPECT_EQ(next.followed_by(next.now, false).before.size(), 1U);
+  next.overrule({first, second});
+  EXPECT_EQ(next.stored_by(copies, false), 9U);
+  EXPECT_THAT(next.overruled, ElementsAre("c"));
+}
+
+TEST(shipping_rule, a_claim_without_one_has_the_bytes_of_earlier_releases) {
+  struct released_claim {
+    std::uint64_t database, epoch;
+    std::string leader, address;
+  };
+  shipping::claim now{7, 2, "a", "a:1"};
+  const byte_buffer before = value_bytes(std::vector{released_claim{7, 2, "a", "a:1"}});
+  EXPECT_EQ(as_text(value_bytes(std::vector{now}).view()), as_text(before.view()));
+  EXPECT_FALSE(read_value<std::vector<shipping::claim>>(before.view()).value().at(0).rule);
+  now.rule.emplace({{1, {first}}});
+  EXPECT_EQ(read_value<shipping::claim>(value_bytes(now).view()).value().rule->now, now.rule->now);
+}
+
+// --- members
+
+struct shipping_rules : shipping_member {
+  shipping_rules() { options.min_followers = 1; }
+
+  void start_pair() {
+    options.members.erase(3);
+    start(1);
+    start(2);
+    ASSERT_TRUE(comes_true([this] { return is_ready(1) && is_ready(2); }));
+  }
+  void restart(node_id id) {
+    machine(id).crash();
+    start(id);
+    ASSERT_TRUE(comes_true([&] { return at(id) != nullptr; })) << machine(id).failure_text();
+  }
+  std::size_t applied_at(node_id id) { return at(id)->machine.all.size(); }
+  std::vector<std::string> members_at(node_id id) {
+    std::vector<std::string> names;
+    for (const shipping::seat& each : at(id)->member->node().members()) names.push_back(each.name);
+    std::sort(names.begin(), names.end());
+    return names;
+  }
+};
+
+TEST_F(shipping_rules, a_harmless_failover_reports_nothing) {
+  start_all();
+  write_at(1, 3);
+  machine(1).crash();
+  EXPECT_EQ(promote(2), "");
+  EXPECT_THAT(events(2), Not(HasSubstr("loss")));
+  EXPECT_EQ(applied_at(2), 3U);
+}
+
+TEST_F(shipping_rules, a_successor_that_has_missed_the_writes_under_a_lower_number_does_not_deny_their_loss) {
+  start_pair();
+  machine(2).crash();
+  options.min_followers = 0;
+  options.lowers_min_followers = true;
+  restart(1);
+  write_at(1, 20);
+  EXPECT_THAT(events(1), HasSubstr("do not promote these members before they have followed again: node 2"));
+
+  options.min_followers = 1;
+  restart(1);
+  set_links(2000, 0ms);
+  start(2);
+  ASSERT_TRUE(comes_true([&] { return at(2) && applied_at(2) != 0; }));
+  ASSERT_LT(applied_at(2), 20U);
+  machine(1).crash();
+  EXPECT_NE(promote(2), "");
+}
+
+TEST_F(shipping_rules, a_rolling_restart_raises_the_number_when_it_reaches_the_leader) {
+  options.min_followers = 0;
+  start_all();
+  options.min_followers = 1;
+  for (const node_id id : {2U, 3U}) restart(id);
+  EXPECT_TRUE(write_at(2).ok());
+  EXPECT_THAT(members_at(1), testing::IsEmpty());
+  machine(1).crash();
+  EXPECT_THAT(promote(2), HasSubstr("did not answer")) << "that leader has acknowledged alone";
+  start(1);
+  ASSERT_TRUE(comes_true([&] { return agrees() && members_at(1).size() == 3; }));
+  machine(2).crash();
+  EXPECT_EQ(promote(3), "");
+}
+
+TEST_F(shipping_rules, a_member_with_a_shorter_list_counts_by_the_log) {
+  const auto all = options.members;
+  start_pair();
+  options.members = all;
+  restart(1);
+  start(3);
+  ASSERT_TRUE(comes_to_agree());
+  machine(2).crash();
+  write_at(1, 5);
+  machine(1).crash();
+  machine(3).crash();
+  options.members.erase(3);
+  restart(2);
+  EXPECT_THAT(promote(2), HasSubstr("it needs 2 members"));
+  options.members = all;
+  start(3);
+  world.run_for(1s);
+  EXPECT_EQ(promote(2), "");
+  EXPECT_EQ(applied_at(2), 5U);
+}
+
+TEST_F(shipping_rules, a_follower_on_an_older_copy_does_not_count_until_it_has_caught_up) {
+  start_all();
+  sim::disk older = machine(2).storage.process_crash();
+  world.net().isolate(machine(3));
+  write_at(1, 30);
+  machine(2).crash();
+  machine(2).storage = std::move(older);
+  world.net().limit_bandwidth(machine(1), machine(2), 2000);
+  start(2);
+  ASSERT_TRUE(
+      comes_true([&] { return events(2).find("lacks records that it has acknowledged") != std::string::npos; }));
+  machine(1).crash();
+  world.net().rejoin(machine(3));
+  EXPECT_THAT(promote(3), HasSubstr("it needs 2 members that have their data, and reaches 1"));
+  world.net().limit_bandwidth(machine(1), machine(2), 0);
+  start(1);
+  expect_all_kept();
+}
+
+TEST_F(shipping_rules, a_member_that_has_forgotten_its_promise_acknowledges_nothing_for_the_old_leader) {
+  start_all();
+  world.net().isolate(machine(1));
+  ASSERT_EQ(promote(2), "");
+  machine(3).crash();
+  machine(3).storage = sim::disk();
+  world.net().rejoin(machine(1));
+  world.net().isolate(machine(2));
+  start(3);
+  ASSERT_TRUE(comes_to_say(3, "does not count yet"));
+  EXPECT_FALSE(write_at(1).ok());
+}
+
+TEST_F(shipping_rules, no_member_applies_a_record_that_too_few_have_also_after_a_restart) {
+  options.min_followers = 2;
+  start_all();
+  write_at(1, 2);
+  machine(3).pause();
+  ASSERT_TRUE(write_at(1).outcome_unknown);
+  ASSERT_EQ(log(2).last(), log(1).last());
+  for (const node_id id : {2U, 1U}) {
+    restart(id);
+    world.run_for(10s);
+    EXPECT_EQ(applied_at(id), 2U);
+  }
+  machine(3).resume();
+  expect_all_kept();
+  EXPECT_EQ(applied_at(2), 3U);
+}
+
+TEST_F(shipping_rules, a_follower_gets_a_record_before_the_leader_has_synced_it) {
+  start_all();
+  write_at(1);
+  const epoch_t epoch = log(1).last().epoch;
+  machine(1).disk_time.stalled_until = world.elapsed() + 1h;
+  begin_writes(1, 1, 1s);
+  ASSERT_TRUE(comes_true([&] { return log(2).acked().index > log(1).acked().index; }));
+  world.run_for(2s);
+  EXPECT_EQ(acknowledged.size(), 1U);
+  EXPECT_EQ(applied_at(2), 1U);
+
+  for (const node_id id : {2U, 3U}) machine(id).crash();
+  machine(1).lose_power(sim::power_cut::seeded(1));
+  machine(1).disk_time.stalled_until = {};
+  start(1);
+  world.run_for(1s);
+  EXPECT_GT(log(1).last().epoch, epoch) << "that record's position must not be used again";
+  start(2);
+  start(3);
+  EXPECT_TRUE(write_at(1).ok());
+  expect_all_kept();
+}
+
+}  // namespace
+}  // namespace lockstep::scenarios::state_group
