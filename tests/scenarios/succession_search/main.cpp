@@ -1,10 +1,17 @@
 // Tries every order of promotions, promises, writes, copies, meetings and restarts on three shipping::succession cores.
 // Any member may be unreachable in any step, and an answer may be used long after it was given.
 //
+// This file searches groups that go by their options. with_rules.hpp searches groups whose claims record their rule,
+// and adds changes of the rule and a lost disk.
+//
 //   succession_search [CANDIDACIES WRITES RESTARTS]
+//   succession_search CANDIDACIES WRITES RESTARTS CHANGES LOST_DISKS [EVENTS]
+//
+// The second form searches only groups with rules. EVENTS limits the sum of all but the writes; the default is 2.
 #include "lockstep/base/checksum.hpp"
 #include "lockstep/base/values.hpp"
 #include "lockstep/shipping/succession.hpp"
+#include "with_rules.hpp"
 
 #include <iostream>
 #include <memory>
@@ -290,13 +297,64 @@ bool passes(bounds within, std::size_t min_followers, std::size_t told) {
   }
 }
 
+bool passes_by_options(bounds within) {
+  const bool finds_fault = !passes(within, 1, 2);
+  return finds_fault && passes(within, 1, 1) && passes(within, 2, 2) && passes(within, 0, 0);
+}
+
+bool passes(with_rules::bounds within, with_rules::group start) {
+  constexpr std::array flaws{"", ", with changes that skip the old rule", ", with an emptied node that keeps its id"};
+  std::cout << start.size << (start.has_fixed_members ? " fixed" : " learned")
+            << " members, min_followers = " << start.min_followers << flaws[static_cast<std::size_t>(start.with)]
+            << ": ";
+  try {
+    std::cout << with_rules::search(within, start).run() << " states\n" << std::flush;
+    return true;
+  } catch (const std::logic_error& broken) {
+    const std::string_view text = broken.what();
+    std::cout << (start.with == with_rules::flaw::none ? text : text.substr(0, text.find('\n'))) << '\n' << std::flush;
+    return false;
+  }
+}
+
+bool finds_flaws_in_rules() {
+  using with_rules::flaw;
+  return !passes({.candidacies = 1, .writes = 1, .changes = 1, .events = 2}, {3, 2, true, flaw::skips_old_rule}) &&
+         !passes({.candidacies = 1, .writes = 1, .lost_disks = 1, .events = 2}, {3, 1, true, flaw::keeps_directory});
+}
+
+// Fixed and learned members differ only in a handover that lacks promises, so most groups are searched as one kind.
+bool passes_with_rules(with_rules::bounds within) {
+  within.writes = std::min<unsigned long>(within.writes, with_rules::most_writes);
+  within.lost_disks = std::min(within.lost_disks, 1UL);
+  std::cout << "with rules; candidacies " << within.candidacies << ", writes " << within.writes << ", restarts "
+            << within.restarts << ", changes " << within.changes << ", lost disks " << within.lost_disks << ", events "
+            << within.events << '\n';
+  bool all_pass = true;
+  for (const with_rules::group& start : {with_rules::group{2, 1, false}, {3, 1, true}, {3, 2, false}, {3, 0, true}})
+    all_pass = passes(within, start) && all_pass;
+  return all_pass;
+}
+
 }  // namespace
 }  // namespace lockstep::shipping
 
 int main(int argc, char** argv) {
   using namespace lockstep::shipping;
-  bounds within;
-  if (argc == 4) within = {std::stoul(argv[1]), std::min(std::stoul(argv[2]), 7UL), std::stoul(argv[3])};
-  const bool finds_fault = !passes(within, 1, 2);
-  return finds_fault && passes(within, 1, 1) && passes(within, 2, 2) && passes(within, 0, 0) ? 0 : 1;
+  std::vector<unsigned long> given;
+  for (int at = 1; at < argc; ++at) given.push_back(std::stoul(argv[at]));
+  if (given.size() == 5) given.push_back(2);
+  if (given.size() == 6) return passes_with_rules({given[0], given[1], given[2], given[3], given[4], given[5]}) ? 0 : 1;
+  if (!given.empty() && given.size() != 3) {
+    std::cerr << "usage: succession_search [CANDIDACIES WRITES RESTARTS [CHANGES LOST_DISKS [EVENTS]]]\n";
+    return 2;
+  }
+  const bounds within = given.empty() ? bounds() : bounds{given[0], std::min(given[1], 7UL), given[2]};
+  // With rules, a second write multiplies the states, so it gets a search without candidacies. A leader
+  // needs two writes to lose one that it has shipped.
+  const with_rules::bounds one_write{given.empty() ? 1 : within.candidacies, 1, 1, 1, 1, 2};
+  const with_rules::bounds more_writes{0, std::max(within.writes, 2UL), 1, 1, 1, given.empty() ? 1UL : 2UL};
+  const std::array results{passes_by_options(within), finds_flaws_in_rules(), passes_with_rules(one_write),
+                           passes_with_rules(more_writes)};
+  return std::ranges::all_of(results, std::identity()) ? 0 : 1;
 }
