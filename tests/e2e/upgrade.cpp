@@ -515,6 +515,36 @@ TEST_F(prkdb_upgrade, one_follower_before_its_leader_and_one_after) {
   for (int id = 1; id <= 3; ++id) expect_keys_at(id, written);
 }
 
+// The leader comes first, and must write nothing that the followers cannot read.
+TEST_F(prkdb_upgrade, the_log_has_the_rule_once_the_last_follower_is_upgraded) {
+  const auto start_at = [&](const std::string& program, int id) {
+    const std::string followers = "node-1=" + at_[1] + ",node-2=" + at_[2];
+    if (id == 3) start_node(program, id, {"leader", "--min-followers", "1", "--follower", followers});
+    if (id != 3) start_node(program, id, {"follower", "--leader", at_[3], "--mode", "push"});
+  };
+  const auto has_rule = [&] {
+    return run({today("prkdb"), "members", "--addr", at_[3]}).out.find("voter") != std::string::npos;
+  };
+  for (const int id : {3, 1, 2}) start_at(released("prkdb"), id);
+  writer clients(put_at(at_[3]));
+  for (const int id : {3, 1, 2}) {
+    clients.wait_for(keys_per_step);
+    for (const int each : {1, 2}) ASSERT_NO_FATAL_FAILURE(expect_keys_at(each, clients.acknowledged()));
+    EXPECT_FALSE(has_rule());
+    stop(nodes_[id]);
+    start_at(today("prkdb"), id);
+    if (id == 1) (void)nodes_[3]->err().wait_for("until these members follow with this release: node-2$", 0, 30s);
+  }
+  ASSERT_TRUE(eventually(has_rule));
+  clients.wait_for(keys_per_step);
+  const int written = clients.stop();
+  nodes_[3].reset();
+  const run_result promoted = run({today("prkdb"), "promote", "--addr", at_[2]}, {}, 60s);
+  EXPECT_EQ(promoted.code, 0);
+  EXPECT_EQ(promoted.err, "");
+  for (const int id : {1, 2}) expect_keys_at(id, written);
+}
+
 // Node 3 is upgraded first, and node 1 last. Node 2 stays a released follower throughout.
 TEST_F(prkdb_upgrade, promotions_in_both_directions_between_the_versions) {
   if (is_from("98dccab")) GTEST_SKIP() << "a leader of that release cannot hand over";
