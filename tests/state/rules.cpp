@@ -93,6 +93,16 @@ TEST_F(shipping_rules, a_harmless_failover_reports_nothing) {
   EXPECT_EQ(applied_at(2), 3U);
 }
 
+TEST_F(shipping_rules, a_forced_promotion_gives_the_same_answer_when_it_is_forced_again) {
+  start_all();
+  write_at(1, 3);
+  for (const node_id id : {1U, 2U}) machine(id).crash();
+  const std::string first_answer = promote(3, true);
+  EXPECT_THAT(first_answer, HasSubstr("may be missing"));
+  EXPECT_EQ(promote(3, true), first_answer);
+  EXPECT_EQ(promote(3), first_answer);
+}
+
 TEST_F(shipping_rules, a_successor_that_has_missed_the_writes_under_a_lower_number_does_not_deny_their_loss) {
   start_pair();
   machine(2).crash();

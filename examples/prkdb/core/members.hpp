@@ -2,6 +2,7 @@
 // be added at their ends.
 #pragma once
 
+#include <lockstep/base/values.hpp>
 #include <lockstep/env/env.hpp>
 
 #include <string>
@@ -22,6 +23,7 @@ struct members_request {
 
 struct member_list {
   std::vector<member_entry> members;
+  lockstep::detail::trailing<std::string> warning{};  ///< after a forced removal
 };
 
 struct member_change {

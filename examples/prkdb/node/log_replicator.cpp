@@ -164,7 +164,7 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
     }
     return made;
   }
-  awaitable<void> retire(std::string name) override { return translated(shipping_.retire(std::move(name))); }
+  awaitable<std::string> retire(std::string name) override { return translated(shipping_.retire(std::move(name))); }
 
   void describe(node_status& into) override {
     into.min_followers = shipping_.min_followers();

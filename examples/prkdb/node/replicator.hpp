@@ -79,7 +79,7 @@ class replicator {
   /// Outside a cluster: this node and those that it knows. The ones that count have member_entry::votes.
   virtual member_list known_members() { return {}; }
   /// Outside a cluster: see shipping::basic_node::retire(). @throws error.
-  virtual awaitable<void> retire(std::string /*name*/) { co_return; }
+  virtual awaitable<std::string> retire(std::string /*name*/) { co_return std::string(); }
 
   /// Fills in epoch, fenced, followers, a follower's drift, and the error of a node that cannot do its work.
   virtual void describe(node_status& into) = 0;

@@ -118,8 +118,10 @@ awaitable<void> answer_change_members(node& self, bytes_view in, byte_buffer& ou
   wanted.check();
   if (wanted.what != member_change::kind::remove)
     throw error(fault::invalid, self.config.self_node.id + " is not in a cluster; a follower joins when it connects");
-  co_await self.role->retire(wanted.name);
-  write_value(out, self.role->known_members());
+  const std::string warning = co_await self.role->retire(wanted.name);
+  member_list now = self.role->known_members();
+  if (!warning.empty()) now.warning.emplace(warning);
+  write_value(out, now);
 }
 
 struct served_method {

@@ -193,7 +193,7 @@ void add_client_commands(program& to) {
       to, "promote", "Make a follower the leader; a leader that answers hands over.",
       {"for maintenance, or when the leader is lost", "prkdb promote --endpoints localhost:8081"}, run_promote);
   add_flag(promote.app, "--force", promote.flags->forces,
-           "Go on if the leader answers and its writes cannot be fetched");
+           "Go on if too few members answer, or their writes cannot be fetched");
 
   const client_command bench(to, "bench", load::description,
                              {"ten seconds of puts and gets", "prkdb bench --endpoints localhost:8080"}, run_bench);

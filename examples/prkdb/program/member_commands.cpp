@@ -1,6 +1,7 @@
 // prkdb members, and its commands add, promote and remove.
 
 #include "kit/converse.hpp"
+#include "kit/logging.hpp"
 #include "prkdb/program/commands.hpp"
 #include "prkdb/program/connection_flags.hpp"
 
@@ -56,6 +57,7 @@ awaitable<void> change_members(env& in, const members_flags& flags) {
   flags.change.check();
   client cluster(in, flags.addresses[0], flags.options);
   const member_list now = co_await cluster.change_members(flags.change);
+  if (now.warning) spdlog::warn("{}", escape(*now.warning));
   print_members(flags, now);
 }
 
@@ -96,7 +98,7 @@ void add_member_commands(program& to) {
       member_change::kind::promote, "promote", "Make a learner a voter, once it has caught up.",
       {"wait up to five minutes for that", "prkdb members promote node-4 --timeout 5m --endpoints localhost:8080"});
   add_change(member_change::kind::remove, "remove", "Remove a voter or a learner; or retire a stopped follower.",
-             {"before it is stopped for good", "prkdb members remove node-4 --endpoints localhost:8080"});
+             {"in a cluster, before it is stopped for good", "prkdb members remove node-4 --endpoints localhost:8080"});
 }
 
 }  // namespace lockstep::prkdb

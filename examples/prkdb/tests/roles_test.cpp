@@ -259,10 +259,12 @@ struct prkdb_members : prkdb_roles {
     ASSERT_TRUE(become_equal(a, b));
     ASSERT_TRUE(b.get(1, after(a.put_orders(1, 1))));
   }
-  static void retire(site& at, const std::string& name) {
+  /// @return its warning.
+  static std::string retire(site& at, const std::string& name) {
     client leader(at.live().in, at.config.self_node.address);
     const member_change wanted{.what = member_change::kind::remove, .name = name, .address = {}};
-    (void)at.finish(leader.change_members(wanted));
+    const member_list now = at.finish(leader.change_members(wanted));
+    return now.warning ? *now.warning : "";
   }
   void expect_warning_about(const std::string& name) {
     EXPECT_THAT(lines->last_formatted(), Contains(HasSubstr("before they have followed again: " + name)).Times(1));
@@ -318,8 +320,8 @@ TEST_F(prkdb_members, a_dead_follower_of_a_pair_is_replaced_by_one_with_its_id_a
   c.config.self_node.id = "n2";
   c.start();
   world.run_for(15s);
-  EXPECT_FAULT(a.put_orders(2, 2), unavailable, "absent: n2");
-  retire(a, "n2");
+  EXPECT_FAULT(a.put_orders(2, 2), unavailable, "absent: the earlier n2");
+  EXPECT_THAT(retire(a, "n2"), HasSubstr("forced"));
   expect_warning_about("n2");
   EXPECT_TRUE(c.get(2, after(a.put_orders(2, 2))));
   a.machine->crash();
@@ -333,7 +335,7 @@ TEST_F(prkdb_members, a_retired_follower_holds_up_no_promotion_and_may_join_agai
   EXPECT_FAULT(retire(a, "n9"), invalid, "not a member");
   c.machine->crash();
   world.run_for(1s);
-  retire(a, "n3");
+  EXPECT_EQ(retire(a, "n3"), "");
   EXPECT_THAT(lines->last_formatted(), ::testing::IsEmpty());
   a.put_orders(2, 2);
   a.machine->crash();
@@ -365,6 +367,15 @@ TEST_F(prkdb_members, a_second_follower_with_the_same_id_is_refused) {
   EXPECT_FAULT(a.put_orders(2, 2), unavailable, "only 0 of them count");
   a.machine->crash();
   EXPECT_FAULT(c.promote(), unavailable, "needs 2 members");
+}
+
+TEST_F(prkdb_members, a_refused_follower_does_not_replace_the_address_of_its_namesake) {
+  start_pair();
+  c.config.self_node.id = "n2";
+  c.start();
+  world.run_for(10s);
+  client leader(a.live().in, a.config.self_node.address);
+  EXPECT_EQ(a.finish(leader.members(true)).members.at(1).address, "n2:1");
 }
 
 TEST_F(prkdb_members, an_emptied_follower_of_a_pair_takes_its_place_again) {
@@ -425,6 +436,22 @@ TEST_F(prkdb_members, a_copy_without_its_role_leads_alone_and_calls_no_member) {
   c.put_orders(7, 7);
   world.run_for(10s);
   EXPECT_TRUE(b.get(2, after(a.put_orders(2, 2))));
+  EXPECT_EQ(c.all().size(), 2u);
+}
+
+TEST_F(prkdb_members, a_followers_copy_without_its_role_is_promoted_alone_and_calls_no_member) {
+  start_pair();
+  c.machine->storage = b.machine->storage.process_crash();
+  c.machine->storage.lose("/data/role");
+  c.machine->storage.settle();
+  c.config.leader_address = "n3:9";
+  c.start();
+  c.restart();
+  c.promote();
+  c.put_orders(7, 7);
+  world.run_for(10s);
+  EXPECT_TRUE(b.get(2, after(a.put_orders(2, 2))));
+  EXPECT_FALSE(b.get(7));
   EXPECT_EQ(c.all().size(), 2u);
 }
 

@@ -97,8 +97,8 @@ class basic_node : detail::source_checks {
 
   /// Ends the membership of a follower that is not connected, so that no promotion needs it. If the change cannot be
   /// stored without that follower, it is forced. A follower that connects again becomes a member again.
-  /// @throws error: not_leader, refused, invalid, unavailable, outcome_unknown.
-  awaitable<void> retire(std::string name);
+  /// @return a warning if it was forced. @throws error: not_leader, refused, invalid, unavailable, outcome_unknown.
+  awaitable<std::string> retire(std::string name);
 
   // --- changing the leader
 
@@ -257,6 +257,7 @@ class basic_node : detail::source_checks {
   void report_lowering(std::uint64_t from, std::uint64_t to);
   [[nodiscard]] origin own_origin() const;
   [[nodiscard]] seat own_seat() const;
+  [[nodiscard]] bool is_detached() const;
   [[nodiscard]] std::string older_members() const;
   [[nodiscard]] bool has_only_new_members() const;
   void report_older_members();
@@ -304,6 +305,7 @@ class basic_node : detail::source_checks {
   awaitable<void> promise(claim wanted);
   [[nodiscard]] bool has_founded_beside(const summary& stranger) const;
   void note_stranger(const summary& other);
+  [[nodiscard]] bool is_namesake(const summary& other) const;
   bool note_meeting(summary& other);
   void hear_of_leader(const summary& leader);
   void note_successor(const claim& next);

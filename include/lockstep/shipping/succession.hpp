@@ -146,7 +146,7 @@ class succession {
   /// After begin: how the new epoch begins, without origin::loss.
   [[nodiscard]] origin origin_of_bid() const;
   /// After begin: the rule of the new claim, for a log whose latest claim has one. It lacks origin and acknowledged.
-  [[nodiscard]] group_rule rule_of_bid(const summary& self, const seat& own) const;
+  [[nodiscard]] group_rule rule_of_bid(const summary& self, const seat& own_seat) const;
   /// After begin, in a group that goes by its options: the least number for the new epoch.
   [[nodiscard]] std::uint64_t inherited_min_followers() const;
 

@@ -152,12 +152,24 @@ void basic_node<Env>::note_stranger(const summary& other) {
   take({});
 }
 
+// Whether another node has the name of this one. Its address must not replace that node's.
+template <environment Env>
+bool basic_node<Env>::is_namesake(const summary& other) const {
+  if (!other.details) return false;
+  const seat its = followers_.seat_for(other.name, other.address, other.details->directory);
+  const auto has_name = [&its](const std::vector<seat>& all) {
+    return std::any_of(all.begin(), all.end(), [&its](const seat& it) { return is_other_follower(it, its); });
+  };
+  return has_name(members()) || has_name(followers_.identified());
+}
+
 // @return whether the role's file has changed.
 template <environment Env>
 bool basic_node<Env>::note_meeting(summary& other) {
   other.has_forked = other.has_forked || has_forked_from(other);
   const summary own = own_summary();
-  const bool is_new = own.leads() && !other.is_legacy() && peers_.learn(other.name, other.address);
+  const bool is_new =
+      own.leads() && !other.is_legacy() && !is_namesake(other) && peers_.learn(other.name, other.address);
   if (own.leads() && !other.is_legacy() && !detail::knows_rules(other) && !latest().rule)
     role_->has_older_members = true;
   if (is_new) ask_all_again();

@@ -7,6 +7,22 @@
 #include "lockstep/shipping/node.hpp"
 
 namespace lockstep::shipping {
+namespace detail {
+
+template <class Range, class Name>
+std::string names_of(const Range& all, const Name& name_of) {
+  std::string text;
+  for (const auto& each : all) text.append(text.empty() ? "" : ", ").append(std::invoke(name_of, each));
+  return text;
+}
+
+inline std::string warning_of(const group_rule& made) {
+  if (made.overruled.empty()) return {};
+  return "the change was forced, so do not promote these members before they have followed again: " +
+         names_of(made.overruled, std::identity());
+}
+
+}  // namespace detail
 
 template <environment Env>
 std::size_t basic_node<Env>::followers_in_force() const {
@@ -57,6 +73,17 @@ std::vector<seat> basic_node<Env>::members() const {
   return latest().rule && followers_in_force() != 0 ? latest().rule->now.seats : std::vector<seat>();
 }
 
+// Whether the directory is a copy without its role, and has not followed since. The log's members are the original's.
+template <environment Env>
+bool basic_node<Env>::is_detached() const {
+  if (!latest().rule || options_.start == start_as::member || !role_->others.empty()) return false;
+  const auto is_own = [this](const seat& it) {
+    return it.directory == role_->directory || (it.name == options_.name && it.address == options_.address);
+  };
+  const std::vector<seat> all = members();
+  return !all.empty() && std::none_of(all.begin(), all.end(), is_own);
+}
+
 // --- what the leader proposes
 
 // The members that this leader knows of, except those that follow it now and know rules.
@@ -66,9 +93,7 @@ std::string basic_node<Env>::older_members() const {
   for (const seat& each : followers_.identified()) {
     if (followers_.has_caught_up(each)) known.erase(each.name);
   }
-  std::string names;
-  for (const auto& [name, where] : known) names.append(names.empty() ? "" : ", ").append(name);
-  return names;
+  return detail::names_of(known, [](const auto& each) { return each.first; });
 }
 
 template <environment Env>
@@ -208,6 +233,9 @@ awaitable<void> basic_node<Env>::change_rule() {
     if (followers_in_force() != 0 && std::none_of(next->now.seats.begin(), next->now.seats.end(), is_it))
       role_->others.erase(each.name);
   }
+  for (const seat& each : followers_.identified()) {
+    if (next->now.has(each.directory)) peers_.learn(each.name, each.address);
+  }
   followers_.require(followers_in_force(), own_seat(), state_.at().index);
   review_rule();
   ask_all_again();
@@ -217,25 +245,17 @@ awaitable<void> basic_node<Env>::change_rule() {
 
 template <environment Env>
 void basic_node<Env>::report_change(std::uint64_t followers_before, const group_rule& made) {
-  const auto joined = [](const auto& all, const auto& name_of) {
-    std::string text;
-    for (const auto& each : all) text.append(text.empty() ? "" : ", ").append(std::invoke(name_of, each));
-    return text;
-  };
   const std::uint64_t now = made.now.min_followers;
-  const std::string counted = now == 0 ? "" : ", with the members " + joined(made.now.seats, &seat::name);
+  const std::string counted = now == 0 ? "" : ", with the members " + detail::names_of(made.now.seats, &seat::name);
   program_.report(
       {about::leader, false,
        "epoch " + std::to_string(latest().epoch) + " has min_followers = " + std::to_string(now) + counted});
   if (now < followers_before) report_lowering(followers_before, now);
-  if (made.overruled.empty()) return;
-  program_.report({about::leader, true,
-                   "the change was forced, so do not promote these members before they have followed again: " +
-                       joined(made.overruled, std::identity())});
+  if (!made.overruled.empty()) program_.report({about::leader, true, detail::warning_of(made)});
 }
 
 template <environment Env>
-awaitable<void> basic_node<Env>::retire(std::string name) {
+awaitable<std::string> basic_node<Env>::retire(std::string name) {
   co_await comparison();
   if (!is(phase::leading)) throw not_leader();
   if (options_.start == start_as::member) throw error(fault::refused, "the options list the members; edit those");
@@ -265,9 +285,11 @@ awaitable<void> basic_node<Env>::retire(std::string name) {
   if (counts()) throw error(fault::unavailable, "too few members are connected to store the change");
   if (!is(phase::leading) || !store_.is_confirmed())
     throw error(fault::outcome_unknown, "too few members have stored the change; outcome unknown");
+  std::string warning = directory != 0 ? detail::warning_of(*latest().rule) : std::string();
   if (!followers_.is_connected(name)) role_->others.erase(name);
   ask_all_again();
   co_await store_role();
+  co_return warning;
 }
 
 }  // namespace lockstep::shipping

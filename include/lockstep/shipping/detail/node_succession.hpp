@@ -96,7 +96,7 @@ awaitable<detail::replies> basic_node<Env>::survey(bool doubts_own_log) {
     return !misses_leader && core_.suffice(asked.from, so_far);
   };
   std::set<std::string> known = peers_.addresses();
-  if (!doubts_own_log) add_seats_of(latest(), known);
+  if (!doubts_own_log && !is_detached()) add_seats_of(latest(), known);
   co_await peers_.ask_all(known, asked, is_enough, got);
   for (const summary& each : got.all) {
     if (each.latest().database != 0 && !each.is_legacy()) peers_.learn(each.name, each.address);
@@ -198,6 +198,11 @@ template <environment Env>
 awaitable<detail::replies> basic_node<Env>::prepare(promotion& order) {
   const time_point began = env_.now();
   detail::replies found = co_await survey(/*doubts_own_log=*/false);
+  if (found.all.empty() && !found.refusal && is_detached()) {
+    order.forces = true;
+    order.loss = "this node has a copy of a member's directory, and knows no other node";
+    co_return found;
+  }
   // A leader stops once its followers are silent. Of an earlier version, only that it does not answer is known.
   const time_point end = env_.now() + std::chrono::minutes(1);
   const auto ships_its_last = [&](const summary& each) {
@@ -271,6 +276,7 @@ awaitable<detail::replies> basic_node<Env>::collect_promises(const std::vector<s
 
 template <environment Env>
 awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, promotion& order) {
+  const bool is_copy = is_detached();
   detail::replies promised = co_await collect_promises(members);
   for (;;) {
     const summary own = own_summary();
@@ -313,9 +319,10 @@ awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, pr
     order.loss += "; the last write that this node has is record " + std::to_string(last);
   }
   origin from = core_.origin_of_bid();
-  from.loss = &order == promotion_.get() ? order.loss : own_origin().loss;
+  const bool is_repeated = order.forces && order.loss.empty() && owns_latest();
+  from.loss = &order == promotion_.get() && !is_repeated ? order.loss : own_origin().loss;
   std::optional<group_rule> rule;
-  if (latest().rule) rule = core_.rule_of_bid(own_summary(), own_seat());
+  if (latest().rule) rule = is_copy ? first_rule() : core_.rule_of_bid(own_summary(), own_seat());
   (rule ? rule->from : role_->from) = std::move(from);
   if (goes_by_options()) role_->min_followers = std::max(role_->min_followers, core_.inherited_min_followers());
   co_await begin_epoch(core_.bid().epoch, rule);

@@ -29,9 +29,12 @@ std::string basic_node<Env>::missing_followers() const {
   text += "; only " + std::to_string(counting) + " of them count. A new one must catch up";
   std::string absent;
   for (const seat& each : members()) {
-    if (each.name != options_.name && !followers_.counts(each.name)) absent += (absent.empty() ? "" : ", ") + each.name;
+    if (each.name == options_.name || followers_.counts(each.name)) continue;
+    absent.append(absent.empty() ? "" : ", ").append(followers_.is_connected(each.name) ? "the earlier " : "");
+    absent += each.name;
   }
-  if (!absent.empty()) text += ", and enough members must store that it joins; absent: " + absent;
+  if (!absent.empty())
+    text += ", and enough members must store that it joins; absent: " + absent + ". Start or retire them";
   return text;
 }
 

@@ -443,10 +443,10 @@ inline origin succession::origin_of_bid() const {
 }
 
 // By force, the members that did not answer lose their seats unless the options list them: they may have left for good.
-inline group_rule succession::rule_of_bid(const summary& self, const seat& own) const {
+inline group_rule succession::rule_of_bid(const summary& self, const seat& own_seat) const {
   const group_rule& last = *self.latest().rule;
   roster next = last.now;
-  if (!next.has(own.directory)) take_seat(next, own);
+  if (!next.has(own_seat.directory)) take_seat(next, own_seat);
   if (!forces_ || is_covered_) return last.followed_by(next, is_confirmed(self, promisers_, self.latest()));
   if (options_.has_fixed_members) return {next};
   group_rule made{{next.min_followers, {}}};
