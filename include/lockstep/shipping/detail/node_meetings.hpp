@@ -155,12 +155,11 @@ void basic_node<Env>::note_stranger(const summary& other) {
 // Whether another node has the name of this one. Its address must not replace that node's.
 template <environment Env>
 bool basic_node<Env>::is_namesake(const summary& other) const {
-  if (!other.details) return false;
-  const seat its = followers_.seat_for(other.name, other.address, other.details->directory);
+  const seat its = followers_.seat_for(other.name, other.address, other.details ? other.details->directory : 0);
   const auto has_name = [&its](const std::vector<seat>& all) {
     return std::any_of(all.begin(), all.end(), [&its](const seat& it) { return is_other_follower(it, its); });
   };
-  return has_name(members()) || has_name(followers_.identified());
+  return has_name(members()) || (other.details && has_name(followers_.identified()));
 }
 
 // @return whether the role's file has changed.
