@@ -47,6 +47,7 @@ DAMAGE = [
     Origin("include/lockstep/sequencer/detail/node_copies.hpp", r"return options.directory", section="All programs"),
     Origin("include/lockstep/state/detail/snapshots_impl.hpp", r"on_damage_\(", section="All programs"),
 ]
+FORCED = Origin("include/lockstep/shipping/detail/node_rules.hpp", r'return "the change was', section=FOLLOWERS)
 SHIPPING = [
     Origin("include/lockstep/shipping/detail/node_*.hpp", r"about::\w+, true,\s", section=FOLLOWERS),
     Origin(
@@ -55,6 +56,7 @@ SHIPPING = [
         "split brain: {}",
         FOLLOWERS,
     ),
+    FORCED,
     Origin("include/lockstep/base/detail/wire_texts.hpp", r"two_histories =", "split brain: {}", FOLLOWERS),
     Origin("include/lockstep/shipping/detail/followers.hpp", r"report\(true, ", section=FOLLOWERS),
     Origin("include/lockstep/shipping/program.hpp", r'true, std::string\(', section=FOLLOWERS),
@@ -105,6 +107,7 @@ ORIGINS: dict[tuple[str, str], list[Origin]] = {
         Origin("examples/prkdb/node/lost_writes.cpp", r"of\.failed\("),
         Origin("examples/prkdb/node/*.?pp", r"no_leader ="),
     ],
+    ("prkdb/program/member_commands.cpp", '"{}", escape(*now.warning)'): [FORCED],
     ("prkdb/replication_manager.cpp", "self->why_stopped"): [
         Origin("examples/prkdb/replication_manager.cpp", r"why_stopped =")
     ],
