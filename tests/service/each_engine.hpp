@@ -24,8 +24,10 @@ class engine_fixture : public service_fixture, public testing::WithParamInterfac
   sequencer::state_options& sequencer_options() const { return group.options<sequencer::service<no_state>>(); }
   shipping::member_options& shipping_options() const { return group.options<shipping::service<no_state>>(); }
 
-  /// The sequencer has one record less before the first command.
-  static index_t record(index_t under_raft) { return under_raft - (GetParam() == "sequencer" ? 1 : 0); }
+  /// The sequencer has one record less before the first command, and shipping a claim more for each follower.
+  static index_t record(index_t under_raft) {
+    return under_raft - (GetParam() == "sequencer" ? 1 : 0) + (GetParam() == "shipping" ? 2 : 0);
+  }
   static std::string cannot_apply(index_t under_raft) {
     return "cannot apply record " + std::to_string(record(under_raft));
   }

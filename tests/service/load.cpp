@@ -176,7 +176,9 @@ TEST_P(overload, a_pause_during_the_first_calls_is_none) {
 TEST_P(no_leader, calls_end_as_not_applied) {
   for (const duration pause : {100ms, 0ms}) {
     const plan given{.client_round_trip = 2ms, .calls = 100, .pause = pause, .limit = 3s, .stopped = 2};
-    EXPECT_EQ(play(given).load.not_leader, 100);
+    const tally seen = play(given).load;
+    EXPECT_EQ(seen.not_leader + seen.unknown, 100);
+    EXPECT_LE(seen.unknown, 1) << "only an attempt that is under way at its deadline has no answer";
   }
 }
 

@@ -112,9 +112,13 @@ class Monitoring(Test):
 
     def test_nothing_is_negative_and_no_counter_falls_while_a_follower_reconnects_under_load(self):
         leader = self.leader()
-        # Followers with one id push each other out.
+        # Followers on copies of one directory push each other out.
         twins = [Node(self, "twin"), Node(self, "twin")]
-        twins[1].data = self.root / "second"
+        leader.put(0)
+        twins[0].start("follower", "--leader", leader.address)
+        until(twins[0].records)
+        twins[0].stop()
+        twins[1].data = shutil.copytree(twins[0].data, self.root / "second")
         before = {each: {} for each in [leader, *twins]}
         for each in twins:
             each.start("follower", "--leader", leader.address)
