@@ -48,12 +48,13 @@ class Forwarding(Case):
 
     def test_a_member_without_a_group_does_not_lead_into_another(self) -> None:
         ours, other, door = Live(self), Live(self), next(PORTS)
-        other.start()
-        other.await_leaders()
         ours.start(2)
         outside = Outside(self, {door: ours.port[2], **{ours.port[n]: other.port[n] for n in (1, 3)}}, [])
-        done = outside.attempt(f"live_ctl --endpoints {HOST}:{door} --timeout 2s remove 3")
-        self.assertIn("nothing was changed", done.stderr)
+        for nodes in (1,), (2, 3):  # before the other group is founded, and from then on
+            other.start(*nodes)
+            done = outside.attempt(f"live_ctl --endpoints {HOST}:{door} --timeout 2s remove 3")
+            self.assertIn("nothing was changed", done.stderr)
+            self.assertNotIn("asks to remove", other.log(1))
 
     def test_prkdb_exits_as_the_others_on_an_address_of_another_machine(self) -> None:
         outside = Outside(self, {}, [next(PORTS)])

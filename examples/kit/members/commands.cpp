@@ -69,7 +69,8 @@ class search {
     co_return std::nullopt;
   }
 
-  /// From this machine, an address that a member has named may lead to another group.
+  /// From this machine, an address that a member has named may lead to another group. A node without a group may be
+  /// about to found one, and would then pass the request on to its leader.
   awaitable<answer> ask_within_group(address at, const request& asked) {
     const bool is_given = std::count(group_.endpoints.begin(), group_.endpoints.end(), at) != 0;
     if (!is_given && (group_id_ != 0 || !nodes_.may_name_group(at))) {
@@ -77,11 +78,12 @@ class search {
       look.limit = std::min<duration>(asked.limit, 2s);
       look.is_direct = true;
       answer there = co_await ask(env_, group_.service, at.to_string(), look);
-      if (there.is == verdict::unreachable) co_return there;
-      if (there.seen.group != 0 && there.seen.group != group_id_) {
+      if (there.is == verdict::unreachable || there.is == verdict::unsupported) co_return there;
+      if (there.seen.group == 0 || there.seen.group != group_id_) {
         answer foreign;
         foreign.is = verdict::unreachable;
-        foreign.text = lockstep::detail::foreign_group_text(at, group_id_ != 0);
+        foreign.text = there.seen.group == 0 ? at.to_string() + " belongs to no group yet"
+                                             : lockstep::detail::foreign_group_text(at, group_id_ != 0);
         co_return foreign;
       }
     }
