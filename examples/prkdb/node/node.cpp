@@ -14,8 +14,10 @@ namespace {
 std::optional<std::string> why_unhealthy(const node& of, const node_status& now) {
   const duration most_lag = std::max<duration>(std::chrono::seconds(10), 2 * of.config.timing.follower_poll_interval);
   if (!now.state.connected) return of.sync.last_error.empty() ? "not connected to a leader yet" : of.sync.last_error;
-  if (!now.leads && !of.sync.has_been_equal)
+  if (!now.leads && !of.sync.has_been_equal) {
+    if (now.health.outbox_drift == 0) return "catching up: waiting for the leader to confirm its last records";
     return fmt::format("catching up: behind by {} changes", now.health.outbox_drift);
+  }
   if (of.lag() > most_lag)
     return fmt::format("lagging: behind by {:.0f} s and {} changes", now.health.lag_seconds, now.health.outbox_drift);
   if (now.unapplied.empty()) return std::nullopt;
