@@ -22,6 +22,7 @@
 #include "lockstep/mutant/detail/ordering.hpp"
 #include "lockstep/mutant/detail/raft.hpp"
 #include "lockstep/mutant/detail/replication.hpp"
+#include "lockstep/mutant/detail/rules.hpp"
 #include "lockstep/mutant/detail/service.hpp"
 #include "lockstep/mutant/detail/state.hpp"
 #include "lockstep/mutant/detail/takeover.hpp"
@@ -56,7 +57,8 @@ namespace lockstep {
   LOCKSTEP_DETAIL_ENGINE_MUTANTS(X)      \
   LOCKSTEP_DETAIL_GROUP_MUTANTS(X)       \
   LOCKSTEP_DETAIL_ACCESS_MUTANTS(X)      \
-  LOCKSTEP_DETAIL_TORN_TAIL_MUTANTS(X)
+  LOCKSTEP_DETAIL_TORN_TAIL_MUTANTS(X)   \
+  LOCKSTEP_DETAIL_RULE_MUTANTS(X)
 
 #define LOCKSTEP_DETAIL_MUTANT_ID(id, name, block, bug) id,
 /// One value for each entry of the lists in mutant/detail/.
