@@ -177,6 +177,45 @@ TEST_F(shipping_rules, a_follower_on_an_older_copy_does_not_count_until_it_has_c
   expect_all_kept();
 }
 
+TEST_F(shipping_rules, a_leader_on_an_older_copy_still_waits_when_the_member_that_has_shown_it_fails) {
+  start_pair();
+  write_at(1);
+  sim::disk older = machine(1).storage.process_crash();
+  write_at(1, 30);
+  const epoch_t epoch = log(1).last().epoch;
+  machine(1).crash();
+  machine(1).storage = std::move(older);
+  world.net().limit_bandwidth(machine(2), machine(1), 2000);
+  start(1);
+  ASSERT_TRUE(
+      comes_true([&] { return events(1).find("lacks records that it has acknowledged") != std::string::npos; }));
+  machine(2).crash();
+  world.run_for(30s);
+  EXPECT_EQ(log(1).last().epoch, epoch);
+  world.net().limit_bandwidth(machine(2), machine(1), 0);
+  start(2);
+  ASSERT_TRUE(comes_true([this] { return is_ready(1) && is_ready(2); }));
+  EXPECT_EQ(applied_at(1), 31U);
+}
+
+TEST_F(shipping_rules, an_emptied_member_that_has_only_its_own_old_epoch_remembers_its_last_leader) {
+  options.min_followers = 0;
+  start_all();
+  write_at(1, 100);
+  ASSERT_EQ(promote(2), "");
+  ASSERT_TRUE(comes_to_agree());
+  machine(1).crash();
+  machine(1).storage = sim::disk();
+  set_links(2000, 0ms);
+  start(1);
+  ASSERT_TRUE(comes_true([&] { return at(1) && applied_at(1) != 0; }));
+  for (const node_id id : {2U, 3U}) machine(id).crash();
+  world.run_for(30s);
+  ASSERT_EQ(log(1).last().epoch, 1U);
+  EXPECT_THAT(promote(1), HasSubstr("it is node 2"));
+  EXPECT_EQ(log(1).last().epoch, 3U);
+}
+
 TEST_F(shipping_rules, a_member_that_has_forgotten_its_promise_acknowledges_nothing_for_the_old_leader) {
   start_all();
   world.net().isolate(machine(1));

@@ -251,16 +251,11 @@ class basic_node : detail::source_checks {
   // detail/node_rules.hpp
   [[nodiscard]] std::size_t followers_in_force() const;
   [[nodiscard]] std::size_t wanted_followers() const;
-  [[nodiscard]] bool goes_by_options() const;
   [[nodiscard]] bool is_changing() const { return is_writer_ && (must_change_ || state_.at().index < inherited_); }
-  void require_followers(std::uint64_t count);
   void report_lowering(std::uint64_t from, std::uint64_t to);
   [[nodiscard]] origin own_origin() const;
   [[nodiscard]] seat own_seat() const;
   [[nodiscard]] bool is_detached() const;
-  [[nodiscard]] std::string older_members() const;
-  [[nodiscard]] bool has_only_new_members() const;
-  void report_older_members();
   [[nodiscard]] roster wanted_roster() const;
   [[nodiscard]] std::vector<seat> present_members() const;
   void expect_members(const std::vector<summary>& answers);
@@ -301,7 +296,6 @@ class basic_node : detail::source_checks {
   [[nodiscard]] bool owns_latest() const;
   [[nodiscard]] summary own_summary();
   [[nodiscard]] bool has_forked_from(const summary& other);
-  [[nodiscard]] std::string other_guarantee(const summary& other) const;
   awaitable<void> promise(claim wanted);
   [[nodiscard]] bool has_founded_beside(const summary& stranger) const;
   void note_stranger(const summary& other);
@@ -314,13 +308,27 @@ class basic_node : detail::source_checks {
   void ask_all_again();
   awaitable<void> introduce(std::string where) override;
   awaitable<std::optional<detail::identity>> accept(const lineage& theirs, const address& where) override;
-  [[nodiscard]] bool has_lost_records(const summary_details& of_leader);
+  void check_own_entry(const summary_details& of_leader);
   awaitable<void> truncate(const claim& source, index_t shared) override;
   void on_received(std::size_t bytes) override { room_.on_received(bytes); }
-  awaitable<position> tell_last();
   template <class Result>
   static awaitable<Result> for_rpc(awaitable<Result> call);
   awaitable<void> answer_call(const rpc_request& in, rpc_reply& out);
+
+  // detail/node_older_peers.hpp
+  [[nodiscard]] bool goes_by_options() const;
+  void require_followers(std::uint64_t count);
+  [[nodiscard]] std::string other_guarantee(const summary& other) const;
+  void complete_older_role();
+  void note_older_member();
+  [[nodiscard]] bool knows_source() const { return source_ && !source_->is_legacy(); }
+  void check_options_of_source() const;
+  void adopt_options_of_source();
+  [[nodiscard]] std::string older_members() const;
+  [[nodiscard]] bool has_only_new_members() const;
+  void report_older_members();
+  void review_options();
+  awaitable<position> tell_last();
 
   Env& env_;
   const node_options options_;
@@ -390,6 +398,7 @@ template <lockstep::environment Env>
 inline constexpr bool lockstep::recycles_frames<lockstep::shipping::basic_node<Env>> = true;
 
 #include "lockstep/shipping/detail/node_meetings.hpp"
+#include "lockstep/shipping/detail/node_older_peers.hpp"
 #include "lockstep/shipping/detail/node_roles.hpp"
 #include "lockstep/shipping/detail/node_rules.hpp"
 #include "lockstep/shipping/detail/node_succession.hpp"

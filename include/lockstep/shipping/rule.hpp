@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <span>
 #include <string>
+#include <string_view>
 #include <vector>
 
 namespace lockstep::shipping {
@@ -21,6 +22,17 @@ struct seat {
   /// Compares all fields.
   friend bool operator==(const seat&, const seat&) = default;
 };
+
+/// The seat of that name, or null.
+inline const seat* seat_named(std::span<const seat> seats, std::string_view name) {
+  const auto found = std::find_if(seats.begin(), seats.end(), [name](const seat& it) { return it.name == name; });
+  return found == seats.end() ? nullptr : &*found;
+}
+
+/// Whether one of the seats is for that directory.
+inline bool has_seat(std::span<const seat> seats, std::uint64_t directory) {
+  return std::any_of(seats.begin(), seats.end(), [directory](const seat& it) { return it.directory == directory; });
+}
 
 /// A member that a leader reaches, and the last of the leader's records that it has stored.
 struct stored_copy {
@@ -37,9 +49,7 @@ struct roster {
   friend bool operator==(const roster&, const roster&) = default;
 
   /// Whether that directory has a seat.
-  [[nodiscard]] bool has(std::uint64_t directory) const {
-    return std::any_of(seats.begin(), seats.end(), [directory](const seat& it) { return it.directory == directory; });
-  }
+  [[nodiscard]] bool has(std::uint64_t directory) const { return has_seat(seats, directory); }
   /// How many members must store a record. A roster with fewer than min_followers followers acknowledges no write.
   [[nodiscard]] std::size_t copies() const { return std::min<std::size_t>(min_followers + 1, seats.size()); }
   /// How many members a successor must reach, so that one of them has each acknowledged record.
@@ -104,10 +114,7 @@ struct group_rule {
   /// Forces the change: of each earlier roster that these members cannot satisfy, it asks only all of them.
   void overrule(const std::vector<seat>& present) {
     for (roster& each : before) {
-      const auto is_absent = [&present](const seat& place) {
-        const auto holds_it = [&place](const seat& it) { return it.directory == place.directory; };
-        return std::none_of(present.begin(), present.end(), holds_it);
-      };
+      const auto is_absent = [&present](const seat& place) { return !has_seat(present, place.directory); };
       const auto absent = static_cast<std::size_t>(std::count_if(each.seats.begin(), each.seats.end(), is_absent));
       if (each.seats.size() - absent >= each.copies()) continue;
       for (const seat& place : each.seats) {

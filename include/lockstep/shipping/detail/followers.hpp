@@ -1,17 +1,20 @@
-// followers: a leader's connections to its followers, and what each has acknowledged.
+// followers: ships a leader's log to its followers, and waits for their acknowledgements.
 #pragma once
 
-#include "lockstep/catchup/source.hpp"
-#include "lockstep/shipping/detail/messages.hpp"
-#include "lockstep/shipping/store.hpp"
+#include "lockstep/shipping/detail/follower_list.hpp"
 
 namespace lockstep::shipping::detail {
 
 template <environment Env>
-class followers {
+class followers : public follower_list<Env> {
+  using list = follower_list<Env>;
+  using list::absent_, list::connected_, list::options_, list::remembered_, list::store_;
+  using list::find, list::is_listed, list::namesake_of;
+  using typename list::connection;
+
  public:
   followers(Env& env, const node_options& options, basic_store<Env>& store, basic_program<Env>& around)
-      : env_(env), options_(options), store_(store), program_(around), acks_(env) {}
+      : list(options, store), env_(env), program_(around), acks_(env) {}
 
   /// Called when a follower has named its directory, has caught up, or has gone. `is_older`: one has subscribed without
   /// doing so.
@@ -28,7 +31,7 @@ class followers {
     source_options shipping = options_.source;
     shipping.scrubber = &store_.scrubber();
     shipping.awaits_acks = [this, &of = *mine] {  // a new follower's claim is about to come
-      return are_awaited() && (confirmed_ < store_.log().last().index || !counts(of));
+      return are_awaited() && (confirmed_ < store_.log().last().index || !this->counts(of));
     };
     shipping.on_ack = [this, &of = *mine](const follower_status& now) { on_ack(of, now.acked.index); };
     shipping.on_other_frame = [this, &of = *mine](std::uint8_t kind, bytes_view said) { identify(of, kind, said); };
@@ -144,26 +147,6 @@ class followers {
   }
   /// The last record that the required followers have acknowledged.
   [[nodiscard]] index_t confirmed() const noexcept { return confirmed_; }
-  /// The last record that so many of the connected followers have.
-  [[nodiscard]] index_t acknowledged_by(std::size_t many) const {
-    index_t last = 0;
-    for (const auto& one : connected_) {
-      const auto has_it = [index = one->acked](const auto& each) { return each->acked >= index; };
-      if (one->acked > last &&
-          std::cmp_greater_equal(std::count_if(connected_.begin(), connected_.end(), has_it), many))
-        last = one->acked;
-    }
-    return last;
-  }
-
-  [[nodiscard]] std::size_t count() const noexcept { return connected_.size(); }
-  /// How many of the connected followers may acknowledge a write.
-  [[nodiscard]] std::size_t counting() const {
-    return static_cast<std::size_t>(
-        std::count_if(connected_.begin(), connected_.end(), [this](const auto& each) { return this->counts(*each); }));
-  }
-  [[nodiscard]] bool counts(const std::string& name) const { return find(name) && counts(*find(name)); }
-  [[nodiscard]] bool is_connected(const std::string& name) const { return find(name) != nullptr; }
   /// Whether the connected followers could confirm the latest claim, which has a rule.
   [[nodiscard]] bool can_confirm() const {
     std::vector<stored_copy> reached{{&leader_, 1}};
@@ -172,93 +155,13 @@ class followers {
     }
     return store_.leaders().latest.rule->stored_by(reached, store_.is_confirmed()) != 0;
   }
-  /// The connected followers that have named their directories.
-  [[nodiscard]] std::vector<seat> identified() const {
-    std::vector<seat> all;
-    for (const auto& each : connected_) {
-      if (each->is.directory != 0) all.push_back(each->is);
-    }
-    return all;
-  }
-  /// Whether that follower has had all records of the time at which it connected.
-  [[nodiscard]] bool has_caught_up(const seat& follower) const {
-    const connection* const found = find(follower.name);
-    return found && found->is.directory == follower.directory && found->acked >= found->joins_at;
-  }
-  /// Those too that have left since this node began to lead.
-  [[nodiscard]] std::vector<known_follower> known() const {
-    std::vector<known_follower> all;
-    for (const auto& [name, each] : remembered_) {
-      const auto is_it = [&its = each.is](const auto& one) { return one->is.directory == its.directory; };
-      all.push_back({each.is, each.acknowledged, std::any_of(connected_.begin(), connected_.end(), is_it)});
-    }
-    return all;
-  }
-  /// The seat that such a node would get. Fixed members have the addresses of the options.
-  [[nodiscard]] seat seat_for(const std::string& name, const std::string& where, std::uint64_t directory) const {
-    for (const auto& [listed, at] : options_.rivals) {
-      if (listed == name && (at == where || options_.start == start_as::member)) return {name, at, directory, true};
-    }
-    return {name, where, directory, options_.start == start_as::member};
-  }
-  /// Calls `visit(name, is_connected, acked)` for the connected followers, and for the known members that have left.
-  template <class Visit>
-  void for_each(Visit visit) const {
-    for (const auto& [name, acked] : absent_) visit(name, false, acked);
-    for (const auto& [name, each] : remembered_) {
-      if (store_.holds() && store_.leaders().latest.rule->now.has(each.is.directory))
-        visit(name, false, each.acknowledged);
-    }
-    for (const auto& each : connected_) visit(each->is.name, true, each->acked);
-  }
 
  private:
-  struct connection final : snapshot_provider {
-    connection(basic_snapshots<Env>& of, basic_channel<Env> to, std::string name)
-        : snapshots(of), channel(std::move(to)) {
-      is.name = std::move(name);
-    }
-
-    std::optional<snapshot_image> latest() override {
-      awaits_snapshot = true;
-      return snapshots.latest();
-    }
-    std::optional<snapshot_image> resume(std::uint64_t name) override { return snapshots.resume(name); }
-    void keep_for(const std::shared_ptr<const follower_need>& need) override { snapshots.keep_for(need); }
-
-    basic_snapshots<Env>& snapshots;
-    basic_channel<Env> channel;
-    seat is;  // its directory is 0 until the follower has named it
-    index_t acked = 0;
-    index_t joins_at = 0;
-    std::optional<progress> told;
-    bool has_subscribed = false;
-    bool awaits_snapshot = false;
-  };
-
   struct finisher {
     index_t acked = 0;
     unsigned reconnections = 0;
   };
 
-  [[nodiscard]] connection* find(const std::string& name) const {
-    const auto has_it = [&name](const auto& each) { return each->is.name == name; };
-    const auto found = std::find_if(connected_.begin(), connected_.end(), has_it);
-    return found == connected_.end() ? nullptr : found->get();
-  }
-  [[nodiscard]] const connection* namesake_of(const connection& one) const {
-    for (const auto& each : connected_) {
-      if (each.get() != &one && each->is.name == one.is.name) return each.get();
-    }
-    return nullptr;
-  }
-  [[nodiscard]] bool is_listed(const connection& one) const {
-    return std::any_of(connected_.begin(), connected_.end(), [&one](const auto& each) { return each.get() == &one; });
-  }
-  [[nodiscard]] bool counts(const connection& one) const {
-    const claim& latest = store_.leaders().latest;
-    return !latest.rule || latest.rule->now.has(one.is.directory);
-  }
   // Records of the epoch's claim and of its first write wait for the disk. A leader that restarts can then tell from
   // its own log whether a follower may have a record that it lacks.
   [[nodiscard]] bool may_ship_staged() const {
@@ -278,7 +181,7 @@ class followers {
     if (!named || named->directory == 0 || of.is.directory != 0 || of.has_subscribed || !is_listed(of))
       throw system_error(errc::malformed, "the follower's identity");
     const seat next =
-        seat_for(of.is.name, reachable_address(named->address, of.channel.peer().address), named->directory);
+        this->seat_for(of.is.name, reachable_address(named->address, of.channel.peer().address), named->directory);
     while (const connection* const earlier = namesake_of(of)) {
       if (is_other_follower(earlier->is, next)) throw system_error(errc::wrong_node, "another follower has this id");
       replace(*earlier);
@@ -313,7 +216,8 @@ class followers {
   void count_acks() {
     if (!are_awaited()) return;
     const lineage& leaders = store_.leaders();
-    if (!leaders.latest.rule) return store_.hold_after(confirmed_ = std::max(confirmed_, acknowledged_by(needed_)));
+    if (!leaders.latest.rule)
+      return store_.hold_after(confirmed_ = std::max(confirmed_, this->acknowledged_by(needed_)));
     reached_.assign({{&leader_, store_.log().last().index}});
     for (const auto& each : connected_) {
       if (each->is.directory != 0) reached_.push_back({&each->is, each->acked});
@@ -333,7 +237,7 @@ class followers {
     for (finishing_at_ = env_.now();;) {
       std::erase_if(finishing_, [last](const auto& each) { return each.second.acked >= last; });
       for (const auto& [name, its] : finishing_) {
-        if (its.reconnections <= 1 && is_connected(name))
+        if (its.reconnections <= 1 && find(name))
           finishing_at_ = std::max(finishing_at_, find(name)->channel.flowed_at());
       }
       const time_point end = saturating_add(finishing_at_, silence);
@@ -344,12 +248,7 @@ class followers {
   }
 
   Env& env_;
-  const node_options& options_;
-  basic_store<Env>& store_;
   basic_program<Env>& program_;
-  std::vector<std::shared_ptr<connection>> connected_;
-  std::map<std::string, known_follower> remembered_;
-  std::map<std::string, index_t> absent_;      // what each had when it left
   std::map<std::string, finisher> finishing_;  // those that let_finish() waits for
   time_point finishing_at_{};                  // their last progress
   bool is_finishing_ = false;

@@ -47,12 +47,6 @@ bool basic_node<Env>::has_forked_from(const summary& other) {
          store_.known_position(theirs.index).value_or(theirs) != theirs;
 }
 
-template <environment Env>
-std::string basic_node<Env>::other_guarantee(const summary& other) const {
-  return other.name + " has min_followers = " + std::to_string(other.min_followers) + ", and " + options_.name +
-         " has " + std::to_string(options_.min_followers);
-}
-
 // --- answering
 
 template <environment Env>
@@ -118,6 +112,25 @@ awaitable<void> basic_node<Env>::promise(claim wanted) {
   if (is(phase::fencing)) co_await store_.settle();
 }
 
+template <environment Env>
+template <class Result>
+awaitable<Result> basic_node<Env>::for_rpc(awaitable<Result> call) {
+  try {
+    co_return co_await std::move(call);
+  } catch (const error& why) {
+    throw rpc_error(static_cast<std::uint32_t>(why.kind()), why.what());
+  }
+}
+
+template <environment Env>
+awaitable<void> basic_node<Env>::answer_call(const rpc_request& in, rpc_reply& out) {
+  const std::optional<question> asked = read_value<question>(in.arguments);
+  if (!asked) throw rpc_error(static_cast<std::uint32_t>(fault::invalid), "malformed question");
+  awaitable<summary> answering = answer(*asked, in.peer->address);
+  const summary own = co_await for_rpc(std::move(answering));
+  write_value(out.body(), own);
+}
+
 // Whether this leader has founded its database in ignorance of that of `stranger`, which counts it as a member. A
 // promotion confirms a database, and so does a restore. Where any node may follow, so does a follower, unless the
 // stranger was promoted.
@@ -169,8 +182,7 @@ bool basic_node<Env>::note_meeting(summary& other) {
   const summary own = own_summary();
   const bool is_new =
       own.leads() && !other.is_legacy() && !is_namesake(other) && peers_.learn(other.name, other.address);
-  if (own.leads() && !other.is_legacy() && !detail::knows_rules(other) && !latest().rule)
-    role_->has_older_members = true;
+  if (own.leads() && !other.is_legacy() && !detail::knows_rules(other)) note_older_member();
   if (is_new) ask_all_again();
   const step next = was_leader_ ? core_.met(own, other) : step();
   take(next);
@@ -281,39 +293,35 @@ awaitable<void> basic_node<Env>::introduce(std::string where) {
 
 template <environment Env>
 awaitable<std::optional<detail::identity>> basic_node<Env>::accept(const lineage& theirs, const address& where) {
-  const bool is_known = source_ && !source_->is_legacy(), is_fixed = options_.start == start_as::member;
+  const bool is_known = knows_source(), is_fixed = options_.start == start_as::member;
   const bool knows_rules = state_.claim_kind() && is_known && source_->details;
   if (theirs.latest.rule && !knows_rules) throw error(fault::unavailable, "it has not answered this node's call");
-  bool must_store = bool(theirs.latest.rule);  // the leader may count on its directory
   if (!is(phase::fetching)) {
     if ((is_fixed && !source_) || (is_known && !source_->leads())) throw error(fault::not_leader, "it does not lead");
-    const bool takes_number = is_known && !theirs.latest.rule && source_->goes_by_options();
-    if (is_fixed && takes_number && source_->min_followers != options_.min_followers)
-      throw error(fault::refused, other_guarantee(*source_));
+    if (!theirs.latest.rule) check_options_of_source();
     if (const summary own = own_summary(); !succession::may_follow(own, theirs.latest)) {
       throw error(fault::refused, "it leads in epoch " + std::to_string(theirs.latest.epoch) +
                                       ", and this node has accepted " + own.highest().leader + " for epoch " +
                                       std::to_string(own.highest().epoch) + "; if that one is gone, promote a node");
     }
-    if (knows_rules && has_lost_records(*source_->details)) forget_directory();
+    if (knows_rules) check_own_entry(*source_->details);
     supplies_ = was_leader_ = false;
     followers_.dismiss_all();
     note_deposed();
-    if (std::find(options_.leaders.begin(), options_.leaders.end(), where) == options_.leaders.end()) {
-      role_->successor = theirs.latest;  // the next start tries it first
-      role_->successor.address = where.to_string();
-    }
-    if (!theirs.latest.rule) role_->has_older_members = !is_known || detail::shows_older_member(*source_);
+    const bool is_listed = std::count(options_.leaders.begin(), options_.leaders.end(), where) != 0;
+    const bool is_first = !is_listed || role_->successor.address == where.to_string();  // at the next start
+    role_->successor = theirs.latest;
+    role_->successor.address = is_first ? where.to_string() : std::string();
     if (is_known) {
       tried_ = {source_->instance, theirs.latest.epoch};
       peers_.adopt(*source_);
     }
-    if (takes_number) require_followers(source_->min_followers);
+    if (!theirs.latest.rule) adopt_options_of_source();
   }
-  if (log().last().index == 0 || role_->must_reach == detail::role::not_known) {
-    role_->must_reach = is_known ? source_->leader.durable : position{theirs.latest.epoch, 0, 0};
-    must_store = true;
-  }
+  const bool is_unfilled = log().last().index == 0 || role_->must_reach == detail::role::not_known;
+  if (is_unfilled) role_->must_reach = is_known ? source_->leader.durable : position{theirs.latest.epoch, 0, 0};
+  // The leader may count on its directory. Otherwise a full disk must not keep it from following.
+  const bool must_store = is_unfilled || (theirs.latest.rule && !role_.has_stored_directory());
   awaitable<void> storing = must_store ? role_.store() : store_role();
   co_await std::move(storing);
   if (!knows_rules) co_return std::nullopt;
@@ -327,19 +335,20 @@ void basic_node<Env>::forget_directory() {
                    "this node lacks records that it has acknowledged, and counts again once it has them"});
 }
 
-// @throws error if another follower with this name is connected.
+// Compares this node with what its next leader remembers. @throws error if a namesake is connected.
 template <environment Env>
-bool basic_node<Env>::has_lost_records(const summary_details& of_leader) {
+void basic_node<Env>::check_own_entry(const summary_details& of_leader) {
+  const std::optional<address> own = address::parse(options_.address);
   for (const known_follower& each : of_leader.followers) {
-    const std::optional<address> own = address::parse(options_.address);
     // The leader knows this node by another address if its own is a wildcard, and then decides by itself.
     if (each.is_connected && own && !own->is_wildcard() && is_other_follower(each.is, own_seat())) {
       throw error(fault::refused, "another follower has this id, " + options_.name + ", at " + each.is.address +
                                       "; give this one another");
     }
-    if (each.is.directory == role_->directory) return each.acknowledged > log().last().index;
+    if (each.is.directory != role_->directory) continue;
+    if (each.acknowledged > log().last().index) forget_directory();
+    return;
   }
-  return false;
 }
 
 template <environment Env>
@@ -378,59 +387,6 @@ awaitable<void> basic_node<Env>::start_over() {
   if (!is(phase::following)) co_return;
   role_->promised = role_->successor = {};
   core_ = succession(rules(), {}, false);
-}
-
-// --- the calls of earlier versions
-
-template <environment Env>
-awaitable<standing> basic_node<Env>::meet(standing other) {
-  standing own{latest(), leads() || (own_summary().is_candidate() && !other.leads)};
-  if (was_leader_) own.latest.address = options_.address;
-  summary theirs = detail::legacy_summary(other, other.leads ? other.latest.address : std::string());
-  const bool must_store = !is_closed_ && other.latest.database == latest().database && note_meeting(theirs);
-  if (must_store) co_await store_role();
-  co_return own;
-}
-
-template <environment Env>
-awaitable<position> basic_node<Env>::tell_last() {
-  if (closing_.has_begun()) throw error(fault::unavailable, options_.name + " is stopping");
-  co_return state_.at();
-}
-
-template <environment Env>
-awaitable<handed_over> basic_node<Env>::yield_to(claim successor) {
-  if (!was_leader_) throw not_leader();
-  if (successor.database != latest().database || successor.leader == options_.name) {
-    throw error(fault::invalid, "the successor is no follower of " + options_.name);
-  }
-  const claim highest = own_summary().highest();
-  const bool is_repeated = !leads() && highest.leader == successor.leader && highest.epoch > latest().epoch;
-  const bool is_whole = leads() || is_repeated;
-  successor.epoch = is_repeated ? highest.epoch : core_.epoch_after(std::max(highest.epoch, role_->successor.epoch));
-  co_await promise(successor);
-  if (!core_.promised().is(successor)) require({step::to::refuse, obstacle::other_candidate});
-  supplies_ = true;
-  co_return handed_over{successor.epoch, log().last(), is_whole};
-}
-
-template <environment Env>
-template <class Result>
-awaitable<Result> basic_node<Env>::for_rpc(awaitable<Result> call) {
-  try {
-    co_return co_await std::move(call);
-  } catch (const error& why) {
-    throw rpc_error(static_cast<std::uint32_t>(why.kind()), why.what());
-  }
-}
-
-template <environment Env>
-awaitable<void> basic_node<Env>::answer_call(const rpc_request& in, rpc_reply& out) {
-  const std::optional<question> asked = read_value<question>(in.arguments);
-  if (!asked) throw rpc_error(static_cast<std::uint32_t>(fault::invalid), "malformed question");
-  awaitable<summary> answering = answer(*asked, in.peer->address);
-  const summary own = co_await for_rpc(std::move(answering));
-  write_value(out.body(), own);
 }
 
 }  // namespace lockstep::shipping

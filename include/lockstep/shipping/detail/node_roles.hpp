@@ -21,7 +21,7 @@ basic_node<Env>::basic_node(Env& env, node_options options, state& data, basic_p
   application.patience_ = options_.request_timeout;
   store_.on_applied = [this](index_t last) { note_applied(last); };
   followers_.on_change = [this](bool is_older) {
-    if (is_older && !latest().rule) role_->has_older_members = true;
+    if (is_older) note_older_member();
     review_rule();
     store_.notify();
   };
@@ -73,11 +73,7 @@ void basic_node<Env>::check_stored_role() {
          role_.path() +
              " is missing, so this node does not know whether it was deposed. Make sure that no other node leads"});
   }
-  if (role_->directory == 0) {  // a lineage that begins after record 1 is that of a restored backup
-    const std::vector<position>& claims = leaders().epochs;
-    role_->has_older_members = log().last().index != 0 && (claims.empty() || claims.front().index == 1);
-    role_->proposed = role_->min_followers;
-  }
+  if (role_->directory == 0) complete_older_role();
   if (start == start_as::member && options_.min_followers < role_->proposed && !options_.lowers_min_followers) {
     throw error(fault::invalid, options_.directory + " has min_followers = " + std::to_string(role_->proposed) +
                                     ", not " + std::to_string(options_.min_followers) +
@@ -385,7 +381,9 @@ std::string basic_node<Env>::leader_address() const {
 template <environment Env>
 error basic_node<Env>::not_leader() const {
   if (is(phase::waiting)) return {fault::unavailable, options_.name + " takes no writes: " + obstacle_};
-  return {fault::not_leader, options_.name + " is not the leader; the leader is at " + leader_address()};
+  const std::string where = leader_address();
+  return {fault::not_leader, options_.name + " is not the leader; " +
+                                 (where.empty() ? "no leader is known" : "the leader is at " + where)};
 }
 
 template <environment Env>

@@ -9,13 +9,6 @@
 namespace lockstep::shipping {
 namespace detail {
 
-template <class Range, class Name>
-std::string names_of(const Range& all, const Name& name_of) {
-  std::string text;
-  for (const auto& each : all) text.append(text.empty() ? "" : ", ").append(std::invoke(name_of, each));
-  return text;
-}
-
 inline std::string warning_of(const group_rule& made) {
   if (made.overruled.empty()) return {};
   return "the change was forced, so do not promote these members before they have followed again: " +
@@ -32,21 +25,6 @@ std::size_t basic_node<Env>::followers_in_force() const {
 template <environment Env>
 std::size_t basic_node<Env>::wanted_followers() const {
   return lowers_ ? options_.min_followers : std::max(options_.min_followers, followers_in_force());
-}
-
-template <environment Env>
-bool basic_node<Env>::goes_by_options() const {
-  return !latest().rule && (!state_.claim_kind() || role_->has_older_members);
-}
-
-// For a group that goes by its options. A higher number lets a successor ask fewer members, which is safe only once
-// they have the earlier writes.
-template <environment Env>
-void basic_node<Env>::require_followers(std::uint64_t count) {
-  if (count < role_->min_followers) report_lowering(role_->min_followers, count);
-  const bool rises = count > std::exchange(role_->min_followers, count);
-  const bool was_known = std::exchange(knows_min_followers_, true);
-  if (rises && was_known && !was_leader_) role_->must_reach = detail::role::not_known;
 }
 
 template <environment Env>
@@ -85,34 +63,6 @@ bool basic_node<Env>::is_detached() const {
 }
 
 // --- what the leader proposes
-
-// The members that this leader knows of, except those that follow it now and know rules.
-template <environment Env>
-std::string basic_node<Env>::older_members() const {
-  std::map<std::string, std::string> known = peers_.by_name();
-  for (const seat& each : followers_.identified()) {
-    if (followers_.has_caught_up(each)) known.erase(each.name);
-  }
-  return detail::names_of(known, [](const auto& each) { return each.first; });
-}
-
-template <environment Env>
-bool basic_node<Env>::has_only_new_members() const {
-  const std::size_t present = followers_.identified().size();
-  return present == followers_.count() && present >= std::max<std::size_t>(wanted_followers(), 1) &&
-         older_members().empty();
-}
-
-// A member that is gone for good would keep the rule out of the log unnoticed.
-template <environment Env>
-void basic_node<Env>::report_older_members() {
-  if (!is_writer_ || !goes_by_options() || !state_.claim_kind() || min_followers() == 0) return;
-  const std::string names = older_members();
-  if (env_.now() - started_at_ < std::chrono::seconds(10) || names.empty()) return;
-  if (std::exchange(has_reported_older_, true)) return;
-  program_.report({about::leader, true,
-                   "the log cannot record min_followers until these members follow with this release: " + names});
-}
 
 template <environment Env>
 roster basic_node<Env>::wanted_roster() const {
@@ -192,11 +142,7 @@ template <environment Env>
 void basic_node<Env>::review_rule() {
   if (store_.is_confirmed() && followers_in_force() <= options_.min_followers) lowers_ = may_force_ = false;
   if (!is_writer_) return;
-  if (goes_by_options() && state_.claim_kind() && has_only_new_members()) role_->has_older_members = false;
-  if (goes_by_options() && role_->min_followers != wanted_followers()) {
-    require_followers(wanted_followers());
-    followers_.require(followers_in_force(), own_seat(), state_.at().index);
-  }
+  if (goes_by_options()) review_options();
   if (const bool must = plan_change().has_value(); std::exchange(must_change_, must) != must) note_change();
   // The operator has judged the members as they were at this start. A later partition must force nothing.
   if (!must_change_ && env_.now() >= expected_until_) may_force_ = false;
@@ -212,7 +158,8 @@ awaitable<void> basic_node<Env>::change_rule() {
   if (cancelled) throw system_error(cancelled);
   std::optional<group_rule> next = log().acked() == log().last() ? plan_change() : std::nullopt;
   if (!next) co_return review_rule();
-  const roster before{followers_in_force(), members()};
+  const std::size_t followers_before = followers_in_force();
+  const std::vector<seat> members_before = members();
   next->from = own_origin();
   bool is_refused = false;
   try {
@@ -227,11 +174,9 @@ awaitable<void> basic_node<Env>::change_rule() {
   needs_epoch_ = false;
   inherited_ = log().last().index;
   was_changing_ = true;
-  report_change(before.min_followers, *next);
-  for (const seat& each : before.seats) {
-    const auto is_it = [&each](const seat& it) { return it.name == each.name; };
-    if (followers_in_force() != 0 && std::none_of(next->now.seats.begin(), next->now.seats.end(), is_it))
-      role_->others.erase(each.name);
+  report_change(followers_before, *next);
+  for (const seat& each : members_before) {
+    if (followers_in_force() != 0 && !seat_named(next->now.seats, each.name)) role_->others.erase(each.name);
   }
   for (const seat& each : followers_.identified()) {
     if (next->now.has(each.directory)) peers_.learn(each.name, each.address);
@@ -261,9 +206,10 @@ awaitable<std::string> basic_node<Env>::retire(std::string name) {
   if (options_.start == start_as::member) throw error(fault::refused, "the options list the members; edit those");
   if (name == options_.name) throw error(fault::refused, name + " leads; promote another node first");
   if (retiring_ != 0) throw error(fault::unavailable, "another member is being retired");
-  std::uint64_t directory = 0;  // a node with its name and another directory may be waiting for the seat
-  for (const seat& each : members()) directory = each.name == name ? each.directory : directory;
-  const auto counts = [&] { return roster{0, members()}.has(directory); };
+  const std::vector<seat> before = members();
+  const seat* const place = seat_named(before, name);
+  const std::uint64_t directory = place ? place->directory : 0;  // a namesake may be waiting for the seat
+  const auto counts = [&] { return has_seat(members(), directory); };
   if (!counts() && !peers_.by_name().contains(name)) throw error(fault::invalid, name + " is not a member");
   if (counts() ? followers_.counts(name) : followers_.is_connected(name))
     throw error(fault::refused, name + " is connected, and would join again; stop it");

@@ -361,10 +361,7 @@ std::string basic_node<Env>::explain(const step& refused) const {
   const std::string other = refused.about ? refused.about->name : std::string("another node");
   std::string known = options_.name;
   for (const auto& [name, where] : peers_.by_name()) known += ", " + name;
-  if (refused.among) {
-    known.clear();
-    for (const seat& each : refused.among->seats) known += (known.empty() ? "" : ", ") + each.name;
-  }
+  if (refused.among) known = detail::names_of(refused.among->seats, &seat::name);
   switch (refused.why) {
     case obstacle::none: break;
     case obstacle::no_copy: return options_.name + " has no copy of the database yet; promote another follower";

@@ -27,14 +27,14 @@ std::string basic_node<Env>::missing_followers() const {
                      std::to_string(connected) + " are connected";
   if (counting == connected) return text;
   text += "; only " + std::to_string(counting) + " of them count. A new one must catch up";
-  std::string absent;
-  for (const seat& each : members()) {
-    if (each.name == options_.name || followers_.counts(each.name)) continue;
-    absent.append(absent.empty() ? "" : ", ").append(followers_.is_connected(each.name) ? "the earlier " : "");
-    absent += each.name;
-  }
-  if (!absent.empty())
-    text += ", and enough members must store that it joins; absent: " + absent + ". Start or retire them";
+  std::vector<seat> absent = members();
+  std::erase_if(absent, [this](const seat& it) { return it.name == options_.name || followers_.counts(it.name); });
+  if (absent.empty()) return text;
+  const auto name_of = [this](const seat& it) {
+    return followers_.is_connected(it.name) ? "the earlier " + it.name : it.name;
+  };
+  text += ", and enough members must store that it joins; absent: " + detail::names_of(absent, name_of) +
+          ". Start or retire them";
   return text;
 }
 

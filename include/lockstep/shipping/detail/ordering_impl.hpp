@@ -199,8 +199,7 @@ awaitable<void> ordering<Env>::serve_follower(basic_channel<Env>& from) {
   const std::string name = name_of(from.peer().node);
   welcome answer;
   try {
-    const std::vector<seat> counting = node_.members();
-    const bool counts = std::any_of(counting.begin(), counting.end(), [&](const seat& it) { return it.name == name; });
+    const bool counts = seat_named(node_.members(), name) != nullptr;
     if (!counts && !options_.members.contains(from.peer().node)) throw error(fault::invalid, name + " is no member");
     co_await node_.admit(name, theirs);
     answer.leaders = node_.leaders();

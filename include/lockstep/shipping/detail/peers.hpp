@@ -15,6 +15,13 @@ inline claim locate(claim leader, const summary& witness) {
   return leader;
 }
 
+template <class Range, class Name>
+std::string names_of(const Range& all, const Name& name_of) {
+  std::string text;
+  for (const auto& each : all) text.append(text.empty() ? "" : ", ").append(std::invoke(name_of, each));
+  return text;
+}
+
 inline constexpr std::size_t most_members = 64;
 inline constexpr const char* not_counted_text =
     "this node does not count yet: too few members have stored that it joins";

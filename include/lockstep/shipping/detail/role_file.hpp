@@ -67,12 +67,14 @@ class role_file {
     if (was_damaged_) now_.is = last_role::deposed;
     if (was_damaged_) now_.must_reach = role::not_known;
     if (!was_damaged_ && !was_lost_) stored_ = value_bytes(now_);
+    stored_directory_ = now_.directory;
   }
 
   [[nodiscard]] const std::string& path() const noexcept { return path_; }
   [[nodiscard]] bool existed() const noexcept { return exists_; }
   [[nodiscard]] bool was_damaged() const noexcept { return was_damaged_; }
   [[nodiscard]] bool was_lost() const noexcept { return was_lost_; }
+  [[nodiscard]] bool has_stored_directory() const noexcept { return stored_directory_ == now_.directory; }
   const role& operator*() const noexcept { return now_; }
   role* operator->() noexcept { return &now_; }
   const role* operator->() const noexcept { return &now_; }
@@ -84,10 +86,12 @@ class role_file {
     byte_buffer content = value_bytes(now_);
     if (as_text(content.view()) == as_text(stored_.view())) co_return;
     stored_.clear();
+    const std::uint64_t directory = now_.directory;
     const error_code ec =
         co_await lockstep::detail::write_checked(env_, path_, content.view(), lockstep::detail::checksum_in_front);
     if (ec) throw system_error(ec, "cannot write " + path_);
     stored_ = std::move(content);
+    stored_directory_ = directory;
   }
 
  private:
@@ -95,6 +99,7 @@ class role_file {
   const std::string path_;
   role now_;
   byte_buffer stored_;  // empty: not known
+  std::uint64_t stored_directory_ = 0;
   bool exists_ = false;
   bool was_damaged_ = false;
   bool was_lost_ = false;

@@ -166,7 +166,11 @@ inline step succession::compared(const summary& self, answers others) {
   using to = step::to;
   if (phase_ != phase::comparing && phase_ != phase::waiting) return {};
   const bool has_epoch = self.leader.owns_latest && self.promised.epoch <= self.latest().epoch;
-  step result{has_epoch ? to::lead : to::fence};
+  // A leader without a seat has found that it lacks acknowledged records. The member that showed it may be gone now.
+  const group_rule* const rule = self.latest().rule && self.details ? &*self.latest().rule : nullptr;
+  const bool keeps_epoch =
+      has_epoch && (!rule || rule->now.min_followers == 0 || rule->now.has(self.details->directory));
+  step result{keeps_epoch ? to::lead : to::fence};
   for (const summary& each : others) {
     const step found = compare_with(self, each);
     if (found.next == to::follow) return enter(found);
@@ -190,7 +194,7 @@ inline step succession::compared(const summary& self, answers others) {
   const summary& best = best_of(self, others, false);
   const bool lacks_only_tail =
       best.holds() && best.latest().is(self.latest()) && !has_lost_own_records(self, others, self);
-  return enter(has_epoch && (&best == &self || lacks_only_tail) ? step{to::lead} : result);
+  return enter(keeps_epoch && (&best == &self || lacks_only_tail) ? step{to::lead} : result);
 }
 
 inline step succession::enter(step next) {
@@ -242,8 +246,8 @@ inline bool succession::is_handover(const summary& own, answers others) const {
 inline auto succession::count_seats(const summary& own, answers others, const roster& among) const -> tally {
   step made{step::to::fence, obstacle::none, nullptr, 0, among.promises(), &among};
   // Where each member stores each write, one that loses its disk stands in for itself, without its promise.
-  const bool has_seat = own.details && among.has(own.details->directory);
-  if (made.needed == 1 && among.seats.size() > 1 && !has_seat) made.needed = 2;
+  const bool is_seated = own.details && among.has(own.details->directory);
+  if (made.needed == 1 && among.seats.size() > 1 && !is_seated) made.needed = 2;
   bool has_all = true;  // so no better log exists
   for (const seat& place : among.seats) {
     const auto holds_it = [&](const summary& each) {
@@ -297,11 +301,16 @@ inline auto succession::count(const summary& own, answers others) const -> tally
     if (all.result.next != step::to::refuse) all.result = part.result;
     all.covers = all.covers && part.covers;
   };
+  // The first roster has only its leader, who confirms it alone. A successor may have passed it over.
+  const auto add_seats = [&](const roster& among) {
+    add(count_seats(own, others, among));
+    if (among.seats.size() <= among.min_followers) add({count_names(own, others).result, true});
+  };
   for (const claim* const found : {&best, newest}) {
     const bool has_followers = found->rule && found->rule->now.min_followers != 0;
-    add(has_followers ? count_seats(own, others, found->rule->now) : tally{count_names(own, others).result});
+    has_followers ? add_seats(found->rule->now) : add({count_names(own, others).result});
     if (!found->rule || is_confirmed(own, others, *found)) continue;
-    for (const roster& each : found->rule->before) add(count_seats(own, others, each));
+    for (const roster& each : found->rule->before) add_seats(each);
   }
   return all;
 }
