@@ -116,6 +116,9 @@ class checker {
         return std::tuple(!of.is_excused, !of.is_orphan, of.by->number);
       };
       const bool wins = rank(known) > rank(newest);
+      // A forced successor may show the records that it has kept before it has written one of its own.
+      if (!wins && !known.is_exposed && known.by->number < (*fork)->by->number && all_.may_be_lost(**fork))
+        return known;
       const std::vector<applied_write*> lost = wins ? std::vector(fork, journal_.end()) : branch;
       for (applied_write* each : lost) judge_loss(*each, wins ? branch.back() : *fork, clash);
       const bool is_restored = branch.back()->era != (*fork)->era;

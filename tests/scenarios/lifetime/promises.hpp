@@ -7,6 +7,7 @@
 
 #include "lockstep/state/detail/crash_note.hpp"
 
+#include <ranges>
 #include <set>
 
 namespace lockstep::scenarios::lifetime_scenario {
@@ -302,8 +303,15 @@ class promises {
       const machine::last_claim& last = by.claim();
       std::vector<shipping::roster> all = last.is_confirmed ? std::vector<shipping::roster>() : last.rule->before;
       if (last.min_followers() != 0) all.push_back(last.rule->now);
-      for (const shipping::roster& each : all)
-        count(ids_in(each), each.seats.size() - std::min(each.min_followers, each.seats.size() - 1));
+      const auto count_by = [&](const auto& ids, std::uint64_t followers) {
+        count(ids, ids.size() - std::min<std::size_t>(followers, ids.size() - 1));
+      };
+      for (const shipping::roster& each : all) {
+        count_by(ids_in(each), each.min_followers);
+        if (each.seats.size() <= each.min_followers)  // it has acknowledged nothing, so the options count too
+          count_by(std::views::keys(by.listed),
+                   std::max<std::uint64_t>(by.its_rule.min_followers, last.min_followers()));
+      }
     }
     return {spare >= 0, spare == -1, spare == 0};
   }

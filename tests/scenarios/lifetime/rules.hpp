@@ -63,6 +63,10 @@ inline void roll_out_edit(site& in) {
 /// leader may be the successor of one that has just failed.
 inline void lower_min_followers(site& in, const rule& next) {
   in.secure();
+  if (!in.shell.is_idle()) {  // a promotion may be under way
+    (void)in.run.in().run_until([&in] { return in.shell.is_idle(); }, 3min);
+    in.secure();
+  }
   machine* leader = &in.at(in.leader()->id);
   machine* const failed = in.deciders() < in.member_ids.size() && in.random.chance(0.3) ? leader : nullptr;
   if (!failed && in.random.chance(0.6)) life::hold_back(in, 10s + up_to(in.random, 20s));

@@ -265,6 +265,7 @@ class site final : public life::site {
   void will_transfer(life::machine& to, bool forces, duration limit) override {
     if (kind != engine::shipping) return;
     made.will_promote(at(to.id), forces, limit);
+    if (at(to.id).claim().min_followers() == 0) may_have_forked = true;  // it may have missed a rise
     if (random.chance(0.7)) return;
     const duration delay = up_to(random, random.chance(0.5) ? 50ms : 5s);
     run.in().at(now() + delay, [this, &to] { (void)run.in().net().reset(shell.host, to.host); });

@@ -18,6 +18,7 @@ class console {
   outcome begin(node::program work) {
     const auto result = std::make_shared<std::optional<std::string>>();
     if (!host.in().run_until([this] { return !shell_.expired(); }, 1min)) fail("the operator's machine is down");
+    shell_.lock()->begun.push_back(result);
     asio::post(shell_.lock()->on.get_executor(), [this, result, work = std::move(work)] {
       shell_.lock()->commands.spawn(perform(shell_.lock()->on, work, result));
     });
@@ -29,12 +30,19 @@ class console {
     if (!host.in().run_until(is_over, 3min)) fail("a command of the operator hangs");
     return result->value_or("the operator's machine has crashed");
   }
+  /// Whether no command runs.
+  [[nodiscard]] bool is_idle() const {
+    const auto open = shell_.lock();
+    const auto is_over = [](const outcome& it) { return it->has_value(); };
+    return !open || std::all_of(open->begun.begin(), open->begun.end(), is_over);
+  }
 
  private:
   struct shell {
     explicit shell(env& its) : on(its), commands(its.get_executor()) {}
     env& on;
     task_group commands;
+    std::vector<outcome> begun;
   };
 
   awaitable<void> serve(env& on) {
