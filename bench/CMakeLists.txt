@@ -106,6 +106,7 @@ endif()
 if(peer_clients_FOUND)
   add_executable(prkdb_load EXCLUDE_FROM_ALL prkdb/load.cpp prkdb/peers.cpp)
   target_link_libraries(prkdb_load PRIVATE prkdb_library PkgConfig::peer_clients)
+  target_compile_options(prkdb_load PRIVATE -Wno-cpp)  # Abseil 20220623 includes <ciso646>
   add_dependencies(prkdb_load prkdb)
 endif()
 
