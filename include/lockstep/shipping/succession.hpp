@@ -145,8 +145,8 @@ class succession {
   [[nodiscard]] const std::optional<claim>& unheard() const noexcept { return unheard_; }
   /// After begin: how the new epoch begins, without origin::loss.
   [[nodiscard]] origin origin_of_bid() const;
-  /// After begin: the rule of the new claim, for a log whose latest claim has one. It lacks origin and acknowledged.
-  [[nodiscard]] group_rule rule_of_bid(const summary& self, const seat& own_seat) const;
+  /// After begin: the rule of the new claim, if it needs one. It lacks origin and acknowledged.
+  [[nodiscard]] std::optional<group_rule> rule_of_bid(const summary& self, const seat& own_seat) const;
   /// After begin, in a group that goes by its options: the least number for the new epoch.
   [[nodiscard]] std::uint64_t inherited_min_followers() const;
 
@@ -179,6 +179,7 @@ class succession {
   [[nodiscard]] tally count(const summary& own, answers others) const;
   [[nodiscard]] const summary& best_of(const summary& own, answers others, bool forces) const;
   [[nodiscard]] step find_conflict(const summary& own, answers others) const;
+  [[nodiscard]] group_rule continue_rule(const summary& own, const seat& own_seat) const;
   step stand(const summary& own, answers others, bool forces);
   step check_promises(const summary& own, answers others);
   step enter(step next);

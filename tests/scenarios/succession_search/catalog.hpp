@@ -294,8 +294,7 @@ class catalog {
   number append_bid(const succession& core, number own) {
     const facts& of = facts_of(own);
     const summary& self = summary_of(own);
-    std::optional<group_rule> rule;
-    if (self.latest().rule) rule = core.rule_of_bid(self, seat_of(of.id, self.details->directory));
+    std::optional<group_rule> rule = core.rule_of_bid(self, seat_of(of.id, self.details->directory));
     return append_claim(of.log, of.id, core.bid().epoch, std::move(rule), core.origin_of_bid(), of.applied);
   }
 

@@ -79,6 +79,21 @@ class followers : public follower_list<Env> {
     if (has_rule && store_.holds()) expect(store_.log().last().index);
     count_acks();
   }
+  /// Records of earlier epochs count only with the claim after them, as in Raft's section 5.4.2. Call it when that
+  /// claim has been synced, since a forced one may need no follower.
+  void count_acks() {
+    if (!are_awaited()) return;
+    const lineage& leaders = store_.leaders();
+    if (!leaders.latest.rule)
+      return store_.hold_after(confirmed_ = std::max(confirmed_, this->acknowledged_by(needed_)));
+    reached_.assign({{&leader_, store_.log().last().index}});
+    for (const auto& each : connected_) {
+      if (each->is.directory != 0) reached_.push_back({&each->is, each->acked});
+    }
+    const index_t stored = leaders.latest.rule->stored_by(reached_, store_.is_confirmed());
+    if (std::min(stored, store_.log().acked().index) >= leaders.epochs.back().index)
+      store_.acknowledge(confirmed_ = std::max(confirmed_, stored));
+  }
   /// Ends the connections, and the waits for them.
   void dismiss_all() {
     is_leading_ = false;
@@ -210,20 +225,6 @@ class followers : public follower_list<Env> {
     count_acks();
     acks_.notify_all();
     if (before < of.joins_at && index >= of.joins_at) on_change(false);
-  }
-
-  // Records of earlier epochs count only with the claim after them, as in Raft's section 5.4.2.
-  void count_acks() {
-    if (!are_awaited()) return;
-    const lineage& leaders = store_.leaders();
-    if (!leaders.latest.rule)
-      return store_.hold_after(confirmed_ = std::max(confirmed_, this->acknowledged_by(needed_)));
-    reached_.assign({{&leader_, store_.log().last().index}});
-    for (const auto& each : connected_) {
-      if (each->is.directory != 0) reached_.push_back({&each->is, each->acked});
-    }
-    const index_t stored = leaders.latest.rule->stored_by(reached_, store_.is_confirmed());
-    if (stored >= leaders.epochs.back().index) store_.acknowledge(confirmed_ = std::max(confirmed_, stored));
   }
 
   [[nodiscard]] time_point silent_at() const { return saturating_add(progressed_at(), options_.request_timeout); }

@@ -409,7 +409,8 @@ std::string basic_node<Env>::why_not_in_role() {
   if (!store_.trouble().empty()) return store_.trouble();
   if (const auto failed = write_failure()) return std::string("cannot write: ") + failed->what();
   if (is(phase::fencing) || is(phase::fetching)) return "this node is being promoted";
-  if (!leads() && !following_->is_connected()) return "no leader: " + following_->trouble();
+  if (!leads() && !following_->is_connected())
+    return "no leader: " + (following_->trouble().empty() ? "not connected yet" : following_->trouble());
   if (!leads() && (!following_->has_caught_up() || following_->lags())) return "this node lacks records of its leader";
   if (!store_.is_readable()) return "this node restores its state";
   if (!leads() && !counts()) return detail::not_counted_text;

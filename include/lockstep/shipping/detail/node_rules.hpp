@@ -186,6 +186,7 @@ awaitable<void> basic_node<Env>::change_rule() {
   ask_all_again();
   note_change();
   co_await log().sync();
+  followers_.count_acks();
 }
 
 template <environment Env>

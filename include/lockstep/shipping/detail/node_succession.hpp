@@ -321,8 +321,8 @@ awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, pr
   origin from = core_.origin_of_bid();
   const bool is_repeated = order.forces && order.loss.empty() && owns_latest();
   from.loss = &order == promotion_.get() && !is_repeated ? order.loss : own_origin().loss;
-  std::optional<group_rule> rule;
-  if (latest().rule) rule = is_copy ? first_rule() : core_.rule_of_bid(own_summary(), own_seat());
+  std::optional<group_rule> rule =
+      is_copy && latest().rule ? first_rule() : core_.rule_of_bid(own_summary(), own_seat());
   (rule ? rule->from : role_->from) = std::move(from);
   if (goes_by_options()) role_->min_followers = std::max(role_->min_followers, core_.inherited_min_followers());
   co_await begin_epoch(core_.bid().epoch, rule);
@@ -349,7 +349,8 @@ awaitable<void> basic_node<Env>::fetch_up_to(position last) {
         std::max(deadline, saturating_add(has_received ? env_.now() : progressed_at(), options_.request_timeout));
     if (!is(begun_in)) require({step::to::refuse, obstacle::other_candidate});
     if (env_.now() >= deadline || closing_.has_begun()) {
-      const std::string why = following_->is_connected() ? "" : ": " + following_->trouble();
+      const std::string& trouble = following_->trouble();
+      const std::string why = following_->is_connected() || trouble.empty() ? "" : ": " + trouble;
       throw error(fault::unavailable, "cannot fetch the leader's last writes" + why);
     }
     co_await store_.wait_for_change(deadline);

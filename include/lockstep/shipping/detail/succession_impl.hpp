@@ -452,21 +452,40 @@ inline origin succession::origin_of_bid() const {
 }
 
 // By force, the members that did not answer lose their seats unless the options list them: they may have left for good.
-inline group_rule succession::rule_of_bid(const summary& self, const seat& own_seat) const {
-  const group_rule& last = *self.latest().rule;
+inline group_rule succession::continue_rule(const summary& own, const seat& own_seat) const {
+  const group_rule& last = *own.latest().rule;
   roster next = last.now;
   if (!next.has(own_seat.directory)) take_seat(next, own_seat);
-  if (!forces_ || is_covered_) return last.followed_by(next, is_confirmed(self, promisers_, self.latest()));
+  if (!forces_ || is_covered_) return last.followed_by(next, is_confirmed(own, promisers_, own.latest()));
   if (options_.has_fixed_members) return {next};
   group_rule made{{next.min_followers, {}}};
   for (const seat& place : next.seats) {
     const auto holds_it = [&place](const summary& each) {
       return each.details && each.details->directory == place.directory;
     };
-    if (holds_it(self) || std::any_of(promisers_.begin(), promisers_.end(), holds_it)) {
+    if (holds_it(own) || std::any_of(promisers_.begin(), promisers_.end(), holds_it)) {
       made.now.seats.push_back(place);
     } else {
       made.overruled.push_back(place.name);
+    }
+  }
+  return made;
+}
+
+// The best log may lack a later claim. The members that have it would judge by it, so the new claim must replace it.
+inline std::optional<group_rule> succession::rule_of_bid(const summary& self, const seat& own_seat) const {
+  std::optional<group_rule> made;
+  if (self.latest().rule) made = continue_rule(self, own_seat);
+  if (forces_ && !is_covered_) return made;
+  for (const summary& each : surveyed_) {
+    const claim& dropped = each.latest();
+    if (!dropped.rule || !dropped.outranks(self.latest())) continue;
+    const group_rule ended = dropped.rule->followed_by({}, is_confirmed(self, surveyed_, dropped));
+    for (const roster& its : ended.before) {
+      if (its.seats.size() <= its.min_followers) continue;
+      if (!made) made.emplace();
+      if (its != made->now && std::count(made->before.begin(), made->before.end(), its) == 0)
+        made->before.push_back(its);
     }
   }
   return made;
