@@ -44,8 +44,12 @@ awaitable<void> machine::run_member(sim::env& on) {
   opened->while_leading([this, &on] { return lead(on); });
   if constexpr (life::engine_of<typename Service::engine_options> == engine::shipping) {
     read_claim_ = [&node = opened->untyped().node()] {
-      return last_claim{node.latest(), node.store().is_confirmed(), node.following().is_connected() || !node.counts()};
+      const bool is_connected = node.following().is_connected();
+      const epoch_t known = std::max(node.latest().epoch, node.successor().epoch);
+      return last_claim{node.latest(), node.store().is_confirmed(), is_connected || !node.counts(),
+                        is_connected && node.is(shipping::phase::following) && node.role().promised > known};
     };
+    returns_with = opened->untyped().node().leads() ? opened->untyped().node().log().last() : position();
   }
   past.has_old_watermark = false;
   up_since = host.in().elapsed();

@@ -131,6 +131,7 @@ class checker {
       journal_.erase(fork, journal_.end());
       served_ = std::min(served_, journal_.size());
     }
+    if (includes(&known, displaced_)) displaced_ = nullptr;  // its history has prevailed after all
     if (displaced_ && known.era == displaced_->era && known.by->number > displaced_->by->number &&
         known.history() == displaced_->history())
       fail("a loss has begun no history; " + in_words(known.is) + " follows the loss of " + in_words(displaced_->is));
@@ -331,7 +332,8 @@ class checker {
       } else if (!set.overdue_since) {
         set.overdue_since = world_.elapsed();
       } else if (asked.at > *set.overdue_since + 1s) {
-        wrong_time_ = "an alarm of " + in_words(set.alarm) + " had not rung after " + in_words(waited);
+        wrong_time_ = "an alarm of " + in_words(set.alarm) + " had not rung after " + in_words(waited) + ", from " +
+                      in_words(set.asked.at) + " on";
       }
     }
   }

@@ -45,7 +45,8 @@ class machine final : public life::machine, clerk {
   /// Under shipping: the last claim in its log, which has the rule by which it would count.
   struct last_claim : shipping::claim {
     bool is_confirmed = true;
-    bool has_met_group = false;  ///< since its start: it follows, or has learned that it does not count
+    bool has_met_group = false;   ///< since its start: it follows, or has learned that it does not count
+    bool breaks_promise = false;  ///< it follows a leader of an earlier epoch than it has promised
 
     [[nodiscard]] std::size_t min_followers() const { return rule ? rule->now.min_followers : 0; }
   };
@@ -75,6 +76,7 @@ class machine final : public life::machine, clerk {
   std::function<void(const sim::op&)> bad_sector;
   std::uint64_t newest_reign = 0;
   duration up_since{};
+  position returns_with;  ///< the end of its log at that time, if it has started as shipping's leader
 
   /// @pre is_up()
   [[nodiscard]] office& state() const { return *state_; }

@@ -20,6 +20,7 @@ class promises {
   }
 
   duration strained_until{};  ///< a member may be slow to answer until then, without a fault
+  duration healthy_at{};      ///< when the operator has last seen all members ready
 
   // --- what the members do
 
@@ -35,6 +36,7 @@ class promises {
       const bool is_seen = it.by && in_.kind == engine::shipping;
       if (!it.by) it.by = &known_.begin_reign(on.id, now.at.epoch);  // of the group before a recovery
       it.is_exposed = is_seen ? it.by->exposes_writes : at(it.by->of).acknowledges_alone();
+      if (is_seen && !it.is_exposed && it.by->of == on.id && on.leads()) require_own_epoch(on, it);
     }
     if (on.is_up()) require_stored(it, on);
   }
@@ -192,6 +194,8 @@ class promises {
     epoch_t checked_promotion = 0;
     bool found_no_followers = false;  ///< its last promotion went by a rule without min_followers
     epoch_t overruled_in = 0;
+    const reign* wrote_in = nullptr;  ///< as the leader
+    duration wrote_since{};
   };
 
   machine& at(node_id id) { return all_.at(id - 1); }
@@ -206,6 +210,7 @@ class promises {
   // A promotion is judged when its claim appears, because its leader may soon change the rule.
   void look_at_claim(machine& it) {
     const machine::last_claim now = it.claim();
+    if (now.breaks_promise) fail(it.host.name + " follows a leader although it has promised a later one");
     if (now.database == 0 || id_of(now.leader) != it.id) return;
     for (std::size_t at = 0; now.rule && at != now.rule->overruled.size(); ++at)
       files_[id_of(now.rule->overruled[at])].overruled_in = now.epoch;
@@ -217,7 +222,8 @@ class promises {
     if (its.found_no_followers || is_forced || now.epoch == 1 || it.up_since == in_.now()) return;
     require_quorum(it, now.epoch);
     const auto may_explain_loss = [this](node_id id) {
-      return at(id).claim().min_followers() == 0 || files_[id].changed_at + 60s > in_.now();
+      const duration changed_at = files_[id].changed_at;
+      return at(id).claim().min_followers() == 0 || changed_at + 60s > in_.now() || changed_at >= healthy_at;
     };
     if (now.lossy_epoch() == now.epoch && std::none_of(in_.member_ids.begin(), in_.member_ids.end(), may_explain_loss))
       fail(it.host.name + " has warned of a loss after a harmless failover: " + now.rule->from.loss);
@@ -248,6 +254,16 @@ class promises {
   /// Whether it has been running, and within reach of the others, since then.
   [[nodiscard]] bool is_steady(const machine& it, duration since) const {
     return it.is_up() && std::max({it.up_since, it.troubled_until, in_.faults_end, strained_until}) <= since;
+  }
+
+  // A follower may have records of that epoch which the leader has lost in its crash.
+  void require_own_epoch(machine& leader, const applied_write& it) {
+    if (leader.claim().epoch != it.at.epoch) return;
+    file& its = files_[leader.id];
+    if (std::exchange(its.wrote_in, it.by) != it.by) its.wrote_since = in_.now();
+    if (its.changed_at < its.wrote_since && its.wrote_since < leader.up_since &&
+        leader.up_since < check_.asked_at(it.is))
+      fail(leader.host.name + " has started again, and writes in the epoch of its earlier process");
   }
 
   // A leader that starts again asks the others before it takes a write.

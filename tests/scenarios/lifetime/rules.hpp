@@ -135,6 +135,7 @@ inline void edit_list(site& in) {
   const std::size_t count = in.member_ids.size();
   const bool can_shrink = in.kind == engine::shipping && count > in.wanted.min_followers + 1;
   if (can_shrink && (count == 5 || in.random.chance(0.3))) return retire_last(in);
+  if (in.kind == engine::shipping && count % 2 == 0) in.await_margin();  // a majority of empty members founds a group
   const bool is_running = in.kind == engine::shipping && in.random.chance(0.8);
   is_running ? life::hold_back(in, up_to(in.random, 20s)) : stop_for_edit(in);
   if (in.kind == engine::shipping) {

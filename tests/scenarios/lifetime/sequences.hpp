@@ -4,6 +4,7 @@
 #include "members.hpp"
 #include "mishaps.hpp"
 #include "releases.hpp"
+#include "rule_sequences.hpp"
 
 namespace lockstep::scenarios::lifetime_scenario {
 
@@ -106,6 +107,9 @@ inline void begin_with_rare_sequence(site& in) {
     possible = {lose_tails_after_snapshots, lose_snapshots_beside_outsider, return_after_upgrade, interrupt_upgrade};
   if (in.kind == engine::sequencer && in.voter_ids.size() == 3 && in.wanted.majority_gate && in.wanted.quorum_acks)
     possible = {elect_twice_in_one_epoch};
+  if (in.kind == engine::shipping && in.voter_ids.size() == 3 && in.wanted.min_followers == 1)
+    possible = {promote_during_rise, lose_candidate_beside_leader, empty_disk_beside_deposed,
+                lose_holder_after_older_leader, lose_both_copies};
   if (possible.empty() || !random.chance(is_small ? 0.3 : 0.05 * static_cast<double>(possible.size()))) return;
   in.run.tell("a rare sequence");
   possible[random.below(possible.size())](in);

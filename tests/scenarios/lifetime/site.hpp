@@ -157,6 +157,7 @@ class site final : public life::site {
     if (kind == engine::shipping) await_rule();
     is_awaiting_health_ = false;
     has_lost_disk = false;
+    made.healthy_at = now();
     for (const node_id id : member_ids) check.read_stale({at(id).state().read(look()), UINT64_MAX});
   }
   /// Waits only if the group could not afford to lose a disk. Faults go on, and members may be down or lag.
@@ -204,6 +205,13 @@ class site final : public life::site {
     life::site::await_health();
   }
 
+  /// Only a member that has its whole log can tell a restarted leader the log time.
+  bool can_learn_log_time(const machine& it) {
+    const position& last = it.returns_with;
+    const auto has_it = [&](node_id id) { return id != it.id && at(id).is_up() && at(id).durable.has(last); };
+    return last.index == 0 || std::any_of(member_ids.begin(), member_ids.end(), has_it);
+  }
+
   /// The members of a sequencer refuse one with other guarantees. Without any, that one goes on by itself.
   bool may_have_ordered_alone(const machine& it) {
     if (kind != engine::sequencer || it.its_rule.majority_gate || it.its_rule.quorum_acks) return false;
@@ -228,6 +236,7 @@ class site final : public life::site {
   void observe_members() {
     observer_.opened = [this](machine& it) {
       note_outage();
+      if (!can_learn_log_time(it)) check.excuse_pause();
       just_opened_.insert(it.id);
       it.on_event();
     };
