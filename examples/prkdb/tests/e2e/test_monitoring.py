@@ -112,7 +112,8 @@ class Monitoring(Test):
 
     def test_nothing_is_negative_and_no_counter_falls_while_a_follower_reconnects_under_load(self):
         leader = self.leader()
-        # Followers on copies of one directory push each other out.
+        # Followers on copies of one directory push each other out. Once one finds that it lacks the other's records,
+        # it is refused instead.
         twins = [Node(self, "twin"), Node(self, "twin")]
         leader.put(0)
         twins[0].start("follower", "--leader", leader.address)
@@ -129,13 +130,13 @@ class Monitoring(Test):
                     is_counter = re.match(r"\w+_(total|count|sum|bucket)\{", name)
                     self.assertTrue((earlier.get(name, 0) if is_counter else 0) <= value < 2**40, name)
                     earlier[name] = value
-            return writing.done() and twins[0].status()["error_count"] >= 20
+            return writing.done() and sum(each.status()["error_count"] for each in twins) >= 20
 
+        until(lambda: "two followers have this id" in leader.log.read_text())
         with ThreadPoolExecutor() as pool:
             writing = pool.submit(lambda: [leader.put(key) for key in range(500)])
             until(scrape)
         self.assertEqual(len(writing.result()), 500)
-        self.assertIn("two followers have this id", leader.log.read_text())
 
     def test_a_leader_counts_what_an_absent_follower_lacks(self):
         follower = Node(self, "copy")
