@@ -216,6 +216,25 @@ TEST_F(shipping_rules, an_emptied_member_that_has_only_its_own_old_epoch_remembe
   EXPECT_EQ(log(1).last().epoch, 3U);
 }
 
+TEST_F(shipping_rules, a_leader_that_knows_of_a_conflict_ends_it_only_by_force_and_says_where_it_begins) {
+  start_all();
+  write_at(1, 5);
+  ASSERT_TRUE(comes_to_agree());
+  const index_t shared = log(1).last().index;
+  sim::disk older = machine(2).storage.process_crash();
+  machine(3).crash();
+  write_at(1, 5);
+  for (const node_id id : {1U, 2U}) machine(id).crash();
+  machine(2).storage = std::move(older);
+  for (const node_id id : {2U, 3U}) restart(id);
+  ASSERT_EQ(promote(3), "") << "no member can tell that its directory is an older copy";
+  write_at(3, 10);
+  start(1);
+  ASSERT_TRUE(comes_true([&] { return events(3).find("two histories") != std::string::npos; }));
+  EXPECT_THAT(promote(3), HasSubstr("was not promoted"));
+  EXPECT_THAT(promote(3, true), HasSubstr("node 1 has other writes after record " + std::to_string(shared)));
+}
+
 TEST_F(shipping_rules, a_member_that_has_forgotten_its_promise_acknowledges_nothing_for_the_old_leader) {
   start_all();
   world.net().isolate(machine(1));

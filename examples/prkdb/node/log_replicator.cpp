@@ -154,7 +154,9 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
     all[self.id] = {self.id, self.address};
     for (const shipping::seat& each : shipping_.members()) {
       all.try_emplace(each.name, member_entry{each.name, each.address});
-      all[each.name].votes = each.name != self.id || shipping_.counts();
+      const auto& followers = shipping_.followers();
+      const bool is_replaced = leads() && followers.is_connected(each.name) && !followers.counts(each.name);
+      all[each.name].votes = each.name == self.id ? shipping_.counts() : !is_replaced;
     }
     const bool knows_leader = leads() || shipping_.following().is_connected();
     member_list made;

@@ -329,10 +329,21 @@ TEST_F(prkdb_members, a_dead_follower_of_a_pair_is_replaced_by_one_with_its_id_a
   EXPECT_TRUE(c.get(2));
 }
 
+TEST_F(prkdb_members, a_follower_that_counts_gets_its_id_back_from_a_namesake) {
+  start_pair();
+  b.machine->crash();
+  c.config.self_node.id = "n2";
+  c.start();
+  world.run_for(15s);
+  b.start();
+  world.run_for(15s);
+  EXPECT_TRUE(b.get(2, after(a.put_orders(2, 2))));
+}
+
 TEST_F(prkdb_members, a_retired_follower_holds_up_no_promotion_and_may_join_again) {
   start_with_one_order();
   EXPECT_FAULT(retire(a, "n3"), refused, "is connected");
-  EXPECT_FAULT(retire(a, "n9"), invalid, "not a member");
+  EXPECT_FAULT(retire(a, "n9"), refused, "not a member");
   c.machine->crash();
   world.run_for(1s);
   EXPECT_EQ(retire(a, "n3"), "");
@@ -433,6 +444,7 @@ TEST_F(prkdb_members, a_copy_without_its_role_leads_alone_and_calls_no_member) {
   c.config.self_node.address = "n3:1";
   c.config.min_followers = 0;
   c.start();
+  EXPECT_THAT(lines->last_formatted(), Contains(HasSubstr("leads on a copy of a directory without its role")));
   c.put_orders(7, 7);
   world.run_for(10s);
   EXPECT_TRUE(b.get(2, after(a.put_orders(2, 2))));

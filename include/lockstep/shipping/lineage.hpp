@@ -39,6 +39,11 @@ struct claim {
   }
 };
 
+/// Whether a connected follower keeps out a later one with its name. It does not if that one has a seat.
+inline bool keeps_out(const seat& connected, const seat& later, const claim& leader) {
+  return is_other_follower(connected, later) && !(leader.rule && leader.rule->now.has(later.directory));
+}
+
 /// The leaders that have written a history. It outlives the log's retention, so it shows where two histories diverge
 /// even when neither log does.
 struct lineage {

@@ -308,7 +308,7 @@ class basic_node : detail::source_checks {
   void ask_all_again();
   awaitable<void> introduce(std::string where) override;
   awaitable<std::optional<detail::identity>> accept(const lineage& theirs, const address& where) override;
-  void check_own_entry(const summary_details& of_leader);
+  void check_own_entry(const summary_details& of_leader, const claim& its_claim);
   awaitable<void> truncate(const claim& source, index_t shared) override;
   void on_received(std::size_t bytes) override { room_.on_received(bytes); }
   template <class Result>
@@ -362,7 +362,7 @@ class basic_node : detail::source_checks {
   bool is_writer_ = false;     // its followers' acknowledgements count
   std::uint64_t tenures_ = 0;  // how often that has become true
   bool has_acknowledged_ = false;
-  bool is_challenged_ = false;   // a member has accepted another node for this epoch or a later one
+  bool is_challenged_ = false;  // a member has other writes, or has accepted another node for this epoch or a later one
   bool is_unreachable_ = false;  // its certificate has expired
   index_t inherited_ = 0;        // the record that it must apply before it writes
   bool needs_epoch_ = false;     // a follower may have records of the present one that this log has lost

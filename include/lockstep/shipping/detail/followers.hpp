@@ -198,7 +198,8 @@ class followers : public follower_list<Env> {
     const seat next =
         this->seat_for(of.is.name, reachable_address(named->address, of.channel.peer().address), named->directory);
     while (const connection* const earlier = namesake_of(of)) {
-      if (is_other_follower(earlier->is, next)) throw system_error(errc::wrong_node, "another follower has this id");
+      if (keeps_out(earlier->is, next, store_.leaders().latest))
+        throw system_error(errc::wrong_node, "another follower has this id");
       replace(*earlier);
     }
     of.is = next;

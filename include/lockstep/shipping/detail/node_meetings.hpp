@@ -187,8 +187,8 @@ bool basic_node<Env>::note_meeting(summary& other) {
   const step next = was_leader_ ? core_.met(own, other) : step();
   take(next);
   const claim& theirs = other.highest();
-  if (is(phase::leading) && !succession::may_follow(other, latest())) is_challenged_ = true;
   const bool is_conflict = core_.conflict(own, own, other);
+  if (is(phase::leading) && (is_conflict || !succession::may_follow(other, latest()))) is_challenged_ = true;
   if (is(phase::leading) && (other.leads() || is_conflict) && rivals_.emplace(theirs.epoch, theirs.leader).second) {
     program_.split_brain(is_conflict ? explain({step::to::refuse, obstacle::conflict, &other})
                                      : theirs.leader + " was still leading in epoch " + std::to_string(theirs.epoch) +
@@ -304,7 +304,7 @@ awaitable<std::optional<detail::identity>> basic_node<Env>::accept(const lineage
                                       ", and this node has accepted " + own.highest().leader + " for epoch " +
                                       std::to_string(own.highest().epoch) + "; if that one is gone, promote a node");
     }
-    if (knows_rules) check_own_entry(*source_->details);
+    if (knows_rules) check_own_entry(*source_->details, theirs.latest);
     supplies_ = was_leader_ = false;
     followers_.dismiss_all();
     note_deposed();
@@ -337,11 +337,11 @@ void basic_node<Env>::forget_directory() {
 
 // Compares this node with what its next leader remembers. @throws error if a namesake is connected.
 template <environment Env>
-void basic_node<Env>::check_own_entry(const summary_details& of_leader) {
+void basic_node<Env>::check_own_entry(const summary_details& of_leader, const claim& its_claim) {
   const std::optional<address> own = address::parse(options_.address);
   for (const known_follower& each : of_leader.followers) {
     // The leader knows this node by another address if its own is a wildcard, and then decides by itself.
-    if (each.is_connected && own && !own->is_wildcard() && is_other_follower(each.is, own_seat())) {
+    if (each.is_connected && own && !own->is_wildcard() && keeps_out(each.is, own_seat(), its_claim)) {
       throw error(fault::refused, "another follower has this id, " + options_.name + ", at " + each.is.address +
                                       "; give this one another");
     }
@@ -356,10 +356,11 @@ awaitable<void> basic_node<Env>::truncate(const claim& source, index_t shared) {
   const summary own = own_summary();
   const truncation found = succession::truncation_for(own, source, shared);
   if (found == truncation::refused) {
-    throw system_error(errc::diverged,
-                       "the leader of epoch " + std::to_string(source.epoch) +
-                           " lacks this node's writes after record " + std::to_string(shared) +
-                           ", and only a later epoch replaces them; promote the node whose writes are to stay");
+    throw system_error(
+        errc::diverged,
+        "the leader of epoch " + std::to_string(source.epoch) + " lacks this node's writes after record " +
+            std::to_string(shared) +
+            ", and only a later epoch replaces them; force the promotion of the node whose writes are to stay");
   }
   const gate::holder frozen = co_await store_.snapshots().freeze();
   if (found == truncation::given_up || !store_.snapshots().can_rewind_to(shared)) {

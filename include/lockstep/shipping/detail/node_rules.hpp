@@ -211,7 +211,7 @@ awaitable<std::string> basic_node<Env>::retire(std::string name) {
   const seat* const place = seat_named(before, name);
   const std::uint64_t directory = place ? place->directory : 0;  // a namesake may be waiting for the seat
   const auto counts = [&] { return has_seat(members(), directory); };
-  if (!counts() && !peers_.by_name().contains(name)) throw error(fault::invalid, name + " is not a member");
+  if (!counts() && !peers_.by_name().contains(name)) throw error(fault::refused, name + " is not a member");
   if (counts() ? followers_.counts(name) : followers_.is_connected(name))
     throw error(fault::refused, name + " is connected, and would join again; stop it");
   const roster wanted = wanted_roster();

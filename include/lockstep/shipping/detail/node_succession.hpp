@@ -317,6 +317,13 @@ awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, pr
   if (!order.loss.empty()) {
     const index_t last = store_.summarize().last_write.index;
     order.loss += "; the last write that this node has is record " + std::to_string(last);
+    const summary own = own_summary();
+    for (const summary& each : members) {
+      if (!core_.conflict(own, own, each)) continue;
+      const std::optional<index_t> shared = leaders().last_shared(each.log.leaders);
+      order.loss += "; " + each.name + " has other writes";
+      order.loss += shared && !each.has_forked ? " after record " + std::to_string(*shared) : ", also before that";
+    }
   }
   origin from = core_.origin_of_bid();
   const bool is_repeated = order.forces && order.loss.empty() && owns_latest();
@@ -368,7 +375,9 @@ std::string basic_node<Env>::explain(const step& refused) const {
     case obstacle::no_copy: return options_.name + " has no copy of the database yet; promote another follower";
     case obstacle::too_few:
       return "it needs " + std::to_string(refused.needed) + " members that have their data, and reaches " +
-             std::to_string(refused.counted) + " (it knows " + known + ")";
+             std::to_string(refused.counted) + " (it knows " + known + ")" +
+             (refused.among && !refused.among->has(role_->directory) ? "; this node does not count, so try another"
+                                                                     : "");
     case obstacle::conflict:
       return std::string(lockstep::detail::wire_text::two_histories) + ", one of them at " + other +
              "; a forced promotion keeps that of its node";
