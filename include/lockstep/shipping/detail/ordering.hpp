@@ -78,6 +78,7 @@ class ordering final : public lockstep::detail::fixed_ordering<Env>, basic_progr
   static std::string name_of(node_id id) { return "node " + std::to_string(id); }
   static node_options for_node(const member_options& options);
   awaitable<void> open_files();
+  [[nodiscard]] std::uint64_t time_of(index_t command);
   awaitable<void> found_if_new();
   awaitable<void> serve_follower(basic_channel<Env>& from);
   awaitable<void> serve_copies(basic_channel<Env>& to);

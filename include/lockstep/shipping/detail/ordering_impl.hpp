@@ -90,6 +90,23 @@ awaitable<void> ordering<Env>::open_files() {
     };
   }
   co_await node_.open(mending);
+  // The last commands may wait for their acknowledgement, and the readings of log time are for the log's end.
+  const position written = node_.store().last_write();
+  if (!node_.store().holds() || written.index <= state_.at().index) co_return;
+  try {
+    parts_.clock().set(written.index, time_of(written.index));
+    parts_.clock().cover(written.epoch);
+  } catch (const system_error&) {
+    // The store reports that when it applies the record.
+  }
+}
+
+template <environment Env>
+std::uint64_t ordering<Env>::time_of(index_t command) {
+  typename basic_append_log<Env>::read_place place;
+  place.next = command;
+  const record_batch found = node_.log().read(place, 1, visibility::staged);
+  return lockstep::detail::timestamp_of((*found.begin()).payload).value_or(0);
 }
 
 template <environment Env>
@@ -233,10 +250,7 @@ void ordering<Env>::received(index_t first, index_t last, std::size_t /*bytes*/)
   if (!node_.store().holds()) return;
   const position written = node_.store().last_write();
   if (written.index < first || written.index > last) return;
-  typename basic_append_log<Env>::read_place place;
-  place.next = written.index;
-  const record_batch found = node_.log().read(place, 1, visibility::staged);
-  parts_.clock().follow(written.index, lockstep::detail::timestamp_of((*found.begin()).payload).value_or(0));
+  parts_.clock().follow(written.index, time_of(written.index));
   parts_.clock().cover(written.epoch);
 }
 
