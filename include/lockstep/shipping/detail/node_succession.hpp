@@ -124,6 +124,12 @@ awaitable<void> basic_node<Env>::note_own_loss(const std::vector<summary>& membe
   co_await store_role();
 }
 
+// A refusal is never the reason why a node stops, even if it stops at the same time.
+template <environment Env>
+bool basic_node<Env>::ends_node(const std::runtime_error& why) const {
+  return (tasks_.cancelled() || store_.has_failed()) && !dynamic_cast<const error*>(&why);
+}
+
 template <environment Env>
 awaitable<void> basic_node<Env>::compare() {
   co_await following_->come_to_rest();
@@ -138,7 +144,7 @@ awaitable<void> basic_node<Env>::compare() {
   try {
     co_await succeed(found.all, renewal);
   } catch (const std::runtime_error& why) {
-    if (tasks_.cancelled() || store_.has_failed()) throw;
+    if (ends_node(why)) throw;
     core_.abandon();
     if (is(phase::waiting)) note_obstacle(why.what());
     take({});
@@ -158,7 +164,7 @@ awaitable<void> basic_node<Env>::carry_out(promotion& order) {
     co_await succeed(found.all, order);
     if (!order.loss.empty()) program_.report({about::leader, true, "promoted with a possible loss: " + order.loss});
   } catch (const std::runtime_error& why) {
-    if (tasks_.cancelled() || store_.has_failed()) throw;
+    if (ends_node(why)) throw;
     core_.abandon();
     if (is(phase::waiting)) note_obstacle(why.what());
     take({});
