@@ -49,7 +49,7 @@ awaitable<void> machine::run_member(sim::env& on) {
       return last_claim{node.latest(), node.store().is_confirmed(), is_connected || !node.counts(),
                         is_connected && node.is(shipping::phase::following) && node.role().promised > known};
     };
-    returns_with = opened->untyped().node().leads() ? opened->untyped().node().log().last() : position();
+    returns_with = opened->untyped().node().log().last();
   }
   past.has_old_watermark = false;
   up_since = host.in().elapsed();

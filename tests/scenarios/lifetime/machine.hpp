@@ -76,7 +76,7 @@ class machine final : public life::machine, clerk {
   std::function<void(const sim::op&)> bad_sector;
   std::uint64_t newest_reign = 0;
   duration up_since{};
-  position returns_with;  ///< the end of its log at that time, if it has started as shipping's leader
+  position returns_with;  ///< under shipping: the end of its log at that time
 
   /// @pre is_up()
   [[nodiscard]] office& state() const { return *state_; }

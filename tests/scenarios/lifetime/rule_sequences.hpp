@@ -1,5 +1,5 @@
-// Rare sequences of `lifetime` for a leader with two followers and min_followers = 1. Each needs two or three faults at
-// the right members and moments.
+// Rare sequences of `lifetime` for a leader with two followers. Each needs two or three faults at the right members and
+// moments.
 #pragma once
 
 #include "rules.hpp"
@@ -37,6 +37,26 @@ inline void start_the_stopped(site& in) {
   }
   in.secure();
 }
+
+// --- min_followers = 0
+
+/// A member is promoted unheard, and fails before it takes a write. Its return must not cost the old leader's writes.
+inline void return_of_idle_successor(site& in) {
+  const trio group(in);
+  const epoch_t epoch = group.leader.claim().epoch;
+  for (machine* each : {&group.leader, &group.laggard}) part(in, group.holder, *each);
+  (void)in.begin_transfer(group.holder, /*forces=*/true, 1s);
+  const auto has_claim = [&] { return group.holder.durable.last_epoch() > epoch; };
+  if (!in.run.in().run_until(has_claim, 30s)) in.give_up("a forced promotion begins no epoch");
+  group.holder.kill();
+  in.calm();
+  await_writes(in);
+  const applied_write* const newest = in.check.now().newest;
+  start_the_stopped(in);
+  if (!includes(read_last_write(in), newest)) fail("a successor without writes has replaced " + in_words(newest->is));
+}
+
+// --- min_followers = 1
 
 /// The only follower that has the claim of a higher number is promoted alone. The old number still holds.
 inline void promote_during_rise(site& in) {

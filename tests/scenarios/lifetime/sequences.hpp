@@ -107,7 +107,9 @@ inline void begin_with_rare_sequence(site& in) {
     possible = {lose_tails_after_snapshots, lose_snapshots_beside_outsider, return_after_upgrade, interrupt_upgrade};
   if (in.kind == engine::sequencer && in.voter_ids.size() == 3 && in.wanted.majority_gate && in.wanted.quorum_acks)
     possible = {elect_twice_in_one_epoch};
-  if (in.kind == engine::shipping && in.voter_ids.size() == 3 && in.wanted.min_followers == 1)
+  const bool is_trio = in.kind == engine::shipping && in.voter_ids.size() == 3;
+  if (is_trio && in.wanted.min_followers == 0) possible = {return_of_idle_successor};
+  if (is_trio && in.wanted.min_followers == 1)
     possible = {promote_during_rise, lose_candidate_beside_leader, empty_disk_beside_deposed,
                 lose_holder_after_older_leader, lose_both_copies};
   if (possible.empty() || !random.chance(is_small ? 0.3 : 0.05 * static_cast<double>(possible.size()))) return;

@@ -205,7 +205,7 @@ class site final : public life::site {
     life::site::await_health();
   }
 
-  /// Only a member that has its whole log can tell a restarted leader the log time.
+  /// Only a member that has its whole log can tell a restarted one the log time, and the next leader may take that log.
   bool can_learn_log_time(const machine& it) {
     const position& last = it.returns_with;
     const auto has_it = [&](node_id id) { return id != it.id && at(id).is_up() && at(id).durable.has(last); };
