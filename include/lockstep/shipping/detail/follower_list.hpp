@@ -7,7 +7,9 @@
 
 namespace lockstep::shipping::detail {
 
-/// Only detail::followers changes it.
+template <environment Env>
+class followers;
+
 template <environment Env>
 class follower_list {
  public:
@@ -71,7 +73,9 @@ class follower_list {
     for (const auto& each : connected_) visit(each->is.name, true, each->acked);
   }
 
- protected:
+ private:
+  friend class followers<Env>;  // which alone changes it
+
   struct connection final : snapshot_provider {
     connection(basic_snapshots<Env>& of, basic_channel<Env> to, std::string name)
         : snapshots(of), channel(std::move(to)) {
