@@ -125,7 +125,11 @@ class promises {
           at(id).its_rule == in_.wanted && at(id).listed == it.listed)
         able.insert(id);
     }
-    const bool is_alone = in_.now() - asked_at < 10s && promotions_end_ < asked_at - 20s;
+    const auto is_candidate = [this](node_id id) {  // a returning leader needs no operator for that
+      return at(id).is_up() && at(id).view().not_ready.ends_with("it begins a new epoch");
+    };
+    const bool is_alone = in_.now() - asked_at < 10s && promotions_end_ < asked_at - 20s &&
+                          std::none_of(in_.member_ids.begin(), in_.member_ids.end(), is_candidate);
     // A sync that was doomed long ago may be the first after an idle time.
     const bool has_failed_sync = why.find(std::make_error_code(std::errc::io_error).message()) != std::string::npos;
     const auto has_other_rule = [&](node_id id) {
