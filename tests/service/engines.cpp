@@ -67,6 +67,22 @@ TEST_P(shipping_engine, a_promotion_that_could_lose_writes_is_refused_with_the_r
   EXPECT_THAT(refused.text, testing::HasSubstr("writes would be lost"));
 }
 
+// A watch from such an index at the old leader would skip that write.
+TEST_P(shipping_engine, a_stale_read_during_a_promotion_gives_no_index_that_the_old_leader_may_have_used) {
+  acknowledge_alone();
+  start<counting>();
+  const index_t shared = add().index;
+  run.in().run_for(1s);
+  for (const node_id id : {2U, 3U}) run.in().net().block(group.member(1), group.member(id));
+  ASSERT_EQ(add().index, shared + 1);
+  auto operator_at_2 = client_of<counting>(at(2)), reader = client_of<counting>(at(2));
+  const auto promotion = begin(operator_at_2.untyped().transfer(2, 30s));
+  index_t seen = shared;
+  while (seen == shared && run.in().elapsed() < 60s) seen = get(reader.read_stale(tally::look(), 5s)).index;
+  EXPECT_GT(seen, shared + 1'000'000);
+  EXPECT_TRUE(get(promotion).ok());
+}
+
 TEST_P(service_engines, a_failover_that_loses_records_ends_sessions_and_gives_watches_a_gap) {
   acknowledge_alone();
   start<counting>();

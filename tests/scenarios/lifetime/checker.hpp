@@ -116,7 +116,7 @@ class checker {
         return std::tuple(!of.is_excused, !of.is_orphan, of.by->number);
       };
       const bool wins = rank(known) > rank(newest);
-      // A forced successor may show the records that it has kept before it has written one of its own.
+      // Only a client's write shows a new history. The losses of a forced successor are judged at its first one.
       if (!wins && !known.is_exposed && known.by->number < (*fork)->by->number && all_.may_be_lost(**fork))
         return known;
       const std::vector<applied_write*> lost = wins ? std::vector(fork, journal_.end()) : branch;

@@ -100,7 +100,7 @@ engine_status fixed_engine<Env>::status() const {
   made.term = now.term;
   made.applied = shifted(parts_->at());
   made.index_base = machine_.table->id_base();
-  made.has_state = now.has_state && !has_stopped_;
+  made.has_state = now.has_state && !has_stopped_ && !ordering_->is_between_histories();
   made.is_established = now.appends && now.tenure == established_in_ && made.has_state;
   made.owes_first_record = !has_stopped_ && owes_first_record(now);
   made.may_lack_records =

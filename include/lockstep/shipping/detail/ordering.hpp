@@ -55,6 +55,7 @@ class ordering final : public lockstep::detail::fixed_ordering<Env>, basic_progr
 
   [[nodiscard]] bool has_written() override;
   [[nodiscard]] bool may_lack_records() override { return node_.may_lack_writes(); }
+  [[nodiscard]] bool is_between_histories() override;
   [[nodiscard]] bool is_receiving(node_id successor, index_t record) override;
   [[nodiscard]] bool receives_long_record() override { return node_.following().receives_long_frame(); }
   awaitable<replicated::group_answer> take_lead(bool forces, time_point deadline) override;

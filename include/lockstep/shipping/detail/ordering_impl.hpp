@@ -309,6 +309,14 @@ bool ordering<Env>::has_written() {
 }
 
 template <environment Env>
+bool ordering<Env>::is_between_histories() {
+  const lineage& applied = state_.leaders();
+  if (applied.epochs.empty() || applied.epochs.back().index != state_.at().index) return false;
+  const position written = node_.store().last_kept();
+  return written.index != 0 && applied.latest.lossy_epoch() > written.epoch;
+}
+
+template <environment Env>
 bool ordering<Env>::is_receiving(node_id successor, index_t record) {
   bool lacks_it = false;
   node_.followers().for_each([&](const std::string& name, bool is_connected, index_t acked) {

@@ -47,6 +47,9 @@ class fixed_ordering {
   [[nodiscard]] virtual bool has_written() = 0;
   /// If not: whether it may lack records that a client has seen.
   [[nodiscard]] virtual bool may_lack_records() = 0;
+  /// Whether this member's state ends with a record of the engine that may follow a loss. An earlier leader may have
+  /// used that index for a command.
+  [[nodiscard]] virtual bool is_between_histories() { return false; }
   /// Whether that member is connected to this leader, can be promoted, and lacks the record.
   [[nodiscard]] virtual bool is_receiving(node_id /*successor*/, index_t /*record*/) { return false; }
   /// Whether this follower does. It may not have applied the records before that one yet.
