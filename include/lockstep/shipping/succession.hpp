@@ -168,6 +168,14 @@ class succession {
   [[nodiscard]] bool needs_new_epoch(const summary& own, const summary& other) const;
   [[nodiscard]] step compare_with(const summary& own, const summary& other) const;
 
+  [[nodiscard]] const summary& best_of(const summary& own, answers others, bool forces) const;
+  [[nodiscard]] step find_conflict(const summary& own, answers others) const;
+  [[nodiscard]] group_rule continue_rule(const summary& own, const seat& own_seat) const;
+  step stand(const summary& own, answers others, bool forces);
+  step check_promises(const summary& own, answers others);
+  step enter(step next);
+
+  // detail/succession_counting.hpp
   struct tally {
     step result;
     bool covers = false;  // one of the counted members has each acknowledged write
@@ -177,12 +185,13 @@ class succession {
   [[nodiscard]] tally count_seats(const summary& own, answers others, const roster& among) const;
   [[nodiscard]] tally count_names(const summary& own, answers others) const;
   [[nodiscard]] tally count(const summary& own, answers others) const;
-  [[nodiscard]] const summary& best_of(const summary& own, answers others, bool forces) const;
-  [[nodiscard]] step find_conflict(const summary& own, answers others) const;
-  [[nodiscard]] group_rule continue_rule(const summary& own, const seat& own_seat) const;
-  step stand(const summary& own, answers others, bool forces);
-  step check_promises(const summary& own, answers others);
-  step enter(step next);
+
+  // detail/succession_older_peers.hpp
+  static bool goes_by_claims(const summary& other);
+  static bool may_have_leader(const summary& other);
+  static bool all_can_promise(answers members);
+  [[nodiscard]] bool has_other_guarantee(const summary& own, const summary& other) const;
+  static std::uint64_t proposed_min_followers(const summary& own, answers others);
 
   options options_;
   phase phase_;
@@ -203,4 +212,6 @@ class succession {
 
 }  // namespace lockstep::shipping
 
+#include "lockstep/shipping/detail/succession_counting.hpp"
 #include "lockstep/shipping/detail/succession_impl.hpp"
+#include "lockstep/shipping/detail/succession_older_peers.hpp"

@@ -1,5 +1,5 @@
-// older_peers: all that a shipping node does for nodes of earlier releases on the wire.
-// detail/node_older_peers.hpp has what it does in its own roles.
+// older_peers: the adapter for shipping nodes of earlier releases. This file has its part on the wire,
+// detail/succession_older_peers.hpp its judgements, and detail/node_older_peers.hpp what a node does in its own roles.
 //
 //   release     it can                                      so this node
 //   0.3.0       meet(), last_of() and hand_over()           makes a summary of their answers

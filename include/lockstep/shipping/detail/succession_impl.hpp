@@ -1,4 +1,4 @@
-// The function bodies of lockstep/shipping/succession.hpp.
+// The steps of lockstep/shipping/succession.hpp.
 #pragma once
 
 #include "lockstep/shipping/succession.hpp"
@@ -86,7 +86,7 @@ inline bool succession::prevails(const summary& own, const summary& other) const
     const bool is_outnumbered = later.leader.by == mandate::alone && earlier.leader.replicated >= later.log.last.index;
     return is_better(own, earlier, later) && (later.leader.by == mandate::none || is_outnumbered);
   };
-  if (other.is_legacy()) return !other.latest().outranks(own.latest());
+  if (goes_by_claims(other)) return !other.latest().outranks(own.latest());
   if (is_later(own, other)) return !gives_way(own, other);
   if (is_later(other, own)) return gives_way(other, own);
   if (is_better(own, other, own)) return false;
@@ -107,7 +107,7 @@ inline bool succession::needs_new_epoch(const summary& own, const summary& other
       have_rule(own, other) && would_lose(own, other, own) && own.latest().lossy_epoch() <= other.kept().epoch;
   if (is_better(own, other, own) && (own.leader.by == mandate::none || is_of_this_reign || cannot_truncate))
     return true;
-  if (other.is_legacy() || other.has_leader) return false;
+  if (may_have_leader(other)) return false;
   if (may_follow(other, own.latest()) && other.latest().epoch <= own.latest().epoch) return false;
   const claim& highest = other.highest();
   const bool is_its_own = highest.is(other.latest()) ? other.leader.owns_latest : highest.leader == other.name;
@@ -116,7 +116,7 @@ inline bool succession::needs_new_epoch(const summary& own, const summary& other
 
 // Its candidate has failed. Or two leaders have judged by summaries of different ages, and both have given way.
 inline bool succession::has_stepped_down_in_vain(const summary& own, const summary& other) const {
-  if (!own.leader.owns_latest || other.is_legacy() || other.leads() || other.has_leader) return false;
+  if (!own.leader.owns_latest || other.leads() || may_have_leader(other)) return false;
   if (promised_.epoch > std::max(own.latest().epoch, other.latest().epoch)) return promised_.leader == other.name;
   return !own.has_leader && other.leader.owns_latest && gave_way_to_.is(other.highest()) &&
          own.latest().outranks(gave_way_to_);
@@ -209,114 +209,6 @@ inline step succession::enter(step next) {
 
 // --- a successor
 
-// A leader that lacks records which it had synced has an older copy of its directory. It counts like an empty one.
-inline bool succession::has_lost_own_records(const summary& self, answers others, const summary& member) {
-  const auto shows_loss = [&](const summary& each) {
-    const claim &its = each.latest(), &last = member.latest();
-    if (&each == &member || its.leader != last.leader || its.promoted_in() != last.promoted_in()) return false;
-    if (!each.holds()) return each.log.last.index > member.log.last.index;
-    return its.epoch > last.epoch || lacks(self, member, each, each.kept());
-  };
-  return member.leader.owns_latest && !member.leads() &&
-         (shows_loss(self) || std::any_of(others.begin(), others.end(), shows_loss));
-}
-
-inline bool succession::is_confirmed(const summary& own, answers others, const claim& wanted) {
-  const auto knows = [&wanted](const summary& each) {
-    return each.latest().is(wanted) && each.details && each.details->is_confirmed;
-  };
-  return knows(own) || std::any_of(others.begin(), others.end(), knows);
-}
-
-// Members that cannot promise, or that may have left for good, do not hold up a leader's handover.
-inline bool succession::is_handover(const summary& own, answers others) const {
-  const answers known = own.is_candidate() ? answers(surveyed_) : others;
-  if (options_.has_fixed_members && std::none_of(known.begin(), known.end(), std::mem_fn(&summary::is_legacy)))
-    return false;
-  const auto leader = std::find_if(known.begin(), known.end(), std::mem_fn(&summary::leads));
-  if (leader == known.end()) return false;
-  const auto is_it = [&leader](const summary& each) { return each.address == leader->address; };
-  const auto has_rival = [&led = leader->latest()](const summary& each) {
-    return led.rule && each.highest().epoch >= led.epoch && !each.highest().is(led);
-  };
-  return std::any_of(others.begin(), others.end(), is_it) && std::none_of(known.begin(), known.end(), has_rival) &&
-         (own.is_candidate() || !has_rival(own));
-}
-
-inline auto succession::count_seats(const summary& own, answers others, const roster& among) const -> tally {
-  step made{step::to::fence, obstacle::none, nullptr, 0, among.promises(), &among};
-  // Where each member stores each write, one that loses its disk stands in for itself, without its promise.
-  const bool is_seated = own.details && among.has(own.details->directory);
-  if (made.needed == 1 && among.seats.size() > 1 && !is_seated) made.needed = 2;
-  bool has_all = true;  // so no better log exists
-  for (const seat& place : among.seats) {
-    const auto holds_it = [&](const summary& each) {
-      return each.details && each.details->directory == place.directory && !has_lost_own_records(own, others, each);
-    };
-    const auto has_name = [&place](const summary& each) { return each.name == place.name; };
-    made.counted += holds_it(own) || std::any_of(others.begin(), others.end(), holds_it) ? 1 : 0;
-    has_all = has_all && (has_name(own) || std::any_of(others.begin(), others.end(), has_name));
-  }
-  if (made.counted >= made.needed) return {made, true};
-  // Any other successor has a promise from one of so many members.
-  if (has_all || (made.counted >= among.copies() && is_handover(own, others))) return {made};
-  made.next = step::to::refuse;
-  made.why = obstacle::too_few;
-  return {made};
-}
-
-// No record names the members. Unless the group goes by its options, this node only proposes its number.
-inline auto succession::count_names(const summary& own, answers others) const -> tally {
-  const auto counts = [&](const summary& each) {
-    return each.log.is_filled && !has_lost_own_records(own, others, each);
-  };
-  std::size_t members = std::max(own.others.size() + 1, options_.least_members);
-  std::uint64_t min_followers = own.min_followers;
-  for (const summary& each : others) {
-    members = std::max(members, each.others.size() + 1);
-    // A member that was down may have missed a change of the number. The lower one needs more promises.
-    if (own.goes_by_options() && each.min_followers != 0 && (min_followers == 0 || each.min_followers < min_followers))
-      min_followers = each.min_followers;
-  }
-  step made{step::to::fence};
-  made.counted = (counts(own) ? 1 : 0) + static_cast<std::size_t>(std::count_if(others.begin(), others.end(), counts));
-  made.needed = min_followers == 0 ? 0 : members - std::min<std::size_t>(min_followers, members - 1);
-  if (made.counted >= made.needed)
-    return {made, made.needed != 0 && options_.has_fixed_members && own.goes_by_options()};
-  if (others.size() + 1 >= members || is_handover(own, others)) return {made};
-  made.next = step::to::refuse;
-  made.why = obstacle::too_few;
-  return {made};
-}
-
-// The best log lacks the newest claim only after a forced change, or a promotion without min_followers.
-inline auto succession::count(const summary& own, answers others) const -> tally {
-  const claim& best = best_of(own, others, false).latest();
-  const claim* newest = own.latest().outranks(best) ? &own.latest() : &best;
-  for (const summary& each : others) newest = each.latest().outranks(*newest) ? &each.latest() : newest;
-  if (!best.rule && !newest->rule) return count_names(own, others);
-
-  tally all{{step::to::fence}, true};
-  const auto add = [&all](const tally& part) {
-    if (all.result.next != step::to::refuse) all.result = part.result;
-    all.covers = all.covers && part.covers;
-  };
-  // The first roster has only its leader, who confirms it alone. A successor may have passed it over.
-  const auto add_seats = [&](const roster& among) {
-    add(count_seats(own, others, among));
-    if (among.seats.size() <= among.min_followers) add({count_names(own, others).result, true});
-  };
-  for (const claim* const found : {&best, newest}) {
-    const bool has_followers = found->rule && found->rule->now.min_followers != 0;
-    has_followers ? add_seats(found->rule->now) : add({count_names(own, others).result});
-    if (!found->rule || is_confirmed(own, others, *found)) continue;
-    for (const roster& each : found->rule->before) add_seats(each);
-  }
-  return all;
-}
-
-inline bool succession::suffice(const summary& self, answers others) const { return count(self, others).covers; }
-
 // By force, this node's side of a conflict wins.
 inline const summary& succession::best_of(const summary& own, answers others, bool forces) const {
   const summary* best = &own;
@@ -341,10 +233,7 @@ inline step succession::prospects(const summary& self, answers others, bool forc
   if (forces) return {step::to::fence};
   for (const summary& each : others) {
     if (each.is_candidate()) return {step::to::refuse, obstacle::other_candidate, &each};
-    const bool must_agree = options_.has_fixed_members && self.goes_by_options() && each.goes_by_options();
-    if (must_agree && each.log.is_filled && each.min_followers != self.min_followers) {
-      return {step::to::refuse, obstacle::other_guarantee, &each};
-    }
+    if (has_other_guarantee(self, each)) return {step::to::refuse, obstacle::other_guarantee, &each};
   }
   const step counted = count(self, others).result;
   return counted.next == step::to::refuse ? counted : find_conflict(self, others);
@@ -489,17 +378,6 @@ inline std::optional<group_rule> succession::rule_of_bid(const summary& self, co
     }
   }
   return made;
-}
-
-inline std::uint64_t succession::inherited_min_followers() const {
-  const summary& own = surveyed_.back();
-  std::uint64_t most = 0;
-  for (const summary& each : surveyed_) {
-    // A leader may just have lowered the number, which its followers do not know yet.
-    const bool may_know_more = own.leader.owns_latest ? is_better(own, each, own) : each.log.rank() >= own.log.rank();
-    if (may_know_more) most = std::max(most, each.min_followers);
-  }
-  return most;
 }
 
 inline void succession::begun() {
