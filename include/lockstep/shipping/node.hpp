@@ -284,6 +284,8 @@ class basic_node : detail::source_checks {
   [[nodiscard]] bool ends_node(const std::runtime_error& why) const;
   awaitable<void> compare();
   awaitable<void> carry_out(promotion& order);
+  [[nodiscard]] std::string with_last_write(const std::string& loss) const;
+  void report_loss(const std::string& loss);
   void overrule(promotion& order, const std::runtime_error& why);
   awaitable<bool> hears_leader(time_point asked_at);
   awaitable<detail::replies> prepare(promotion& order);

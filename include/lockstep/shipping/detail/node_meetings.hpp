@@ -169,8 +169,8 @@ void basic_node<Env>::note_stranger(const summary& other) {
 template <environment Env>
 bool basic_node<Env>::is_namesake(const summary& other) const {
   const seat its = followers_.seat_for(other.name, other.address, other.details ? other.details->directory : 0);
-  const auto has_name = [&its](const std::vector<seat>& all) {
-    return std::any_of(all.begin(), all.end(), [&its](const seat& it) { return is_other_follower(it, its); });
+  const auto has_name = [&](const std::vector<seat>& all) {
+    return std::any_of(all.begin(), all.end(), [&](const seat& it) { return keeps_out(it, its, latest()); });
   };
   return has_name(members()) || (other.details && has_name(followers_.identified()));
 }

@@ -141,7 +141,7 @@ awaitable<void> basic_node<Env>::take_role() {
   const bool is_copy = is_started_to_lead && !role_.existed() && latest().rule;
   const bool begins = wants_to_lead() && !has_promised && (needs_epoch || is_copy);
   if (begins) co_await begin_epoch(latest().epoch + 1, is_new || is_copy ? first_rule() : std::nullopt);
-  if (begins && is_copy) program_.report({about::leader, true, "promoted with a possible loss: " + own_origin().loss});
+  if (begins && is_copy) report_loss(own_origin().loss);
   const bool has_led = wants_to_lead() && (has_promised ? promised.leader == options_.name : owns_latest());
   was_leader_ = has_led || is_started_to_lead || (owns_latest() && start == start_as::member);
   lowers_ = options_.lowers_min_followers && (has_led || start == start_as::member) &&
@@ -173,9 +173,7 @@ std::optional<group_rule> basic_node<Env>::first_rule() const {
   made.from = {latest().epoch + 1, latest().epoch + 1};
   if (latest().rule) {
     made.from.loss =
-        "this node leads on a copy of a directory without its role, so later writes are missing; the last "
-        "write that this node has is record " +
-        std::to_string(store_.summarize().last_write.index);
+        with_last_write("this node leads on a copy of a directory without its role, so later writes are missing");
   }
   for (const seat& each : members()) {
     if (each.name != options_.name) made.overruled.push_back(each.name);

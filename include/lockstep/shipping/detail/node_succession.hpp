@@ -162,7 +162,7 @@ awaitable<void> basic_node<Env>::carry_out(promotion& order) {
     require(core_.surveyed(own, found.all, order.forces));
     take({});
     co_await succeed(found.all, order);
-    if (!order.loss.empty()) program_.report({about::leader, true, "promoted with a possible loss: " + order.loss});
+    if (!order.loss.empty()) report_loss(order.loss);
   } catch (const std::runtime_error& why) {
     if (ends_node(why)) throw;
     core_.abandon();
@@ -179,6 +179,16 @@ awaitable<void> basic_node<Env>::carry_out(promotion& order) {
       order.refusal = std::current_exception();
     }
   }
+}
+
+template <environment Env>
+std::string basic_node<Env>::with_last_write(const std::string& loss) const {
+  return loss + "; the last write that this node has is record " + std::to_string(store_.summarize().last_write.index);
+}
+
+template <environment Env>
+void basic_node<Env>::report_loss(const std::string& loss) {
+  program_.report({about::leader, true, "promoted with a possible loss: " + loss});
 }
 
 // Call it in the handler of `why`.
@@ -321,8 +331,7 @@ awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, pr
     for (const summary& each : members) peers_.learn(each.name, each.address);
   }
   if (!order.loss.empty()) {
-    const index_t last = store_.summarize().last_write.index;
-    order.loss += "; the last write that this node has is record " + std::to_string(last);
+    order.loss = with_last_write(order.loss);
     const summary own = own_summary();
     for (const summary& each : members) {
       if (!core_.conflict(own, own, each)) continue;
