@@ -285,9 +285,7 @@ inline void roll_back_majority(site& in) {
   others.pop_back();
   std::vector<image> copies;
   for (const machine* each : others) copies.push_back(image_of(*each));
-  in.users.may_write = true;
-  const std::uint64_t length = in.check.length();
-  in.insist("the group takes no writes", [&] { return in.check.length() > length + 20 ? "" : "none was seen"; });
+  in.await_writes(20);
   in.await_health();
   in.pass(1s);
   const index_t kept = keeper.member().log().last().index;

@@ -119,9 +119,7 @@ inline void start_alone(site& in, machine& first, machine* laggard) {
     in.note_outage();
     in.pass(in.with.node.core.election_timeout);
   }
-  for (machine* each : in.members()) {
-    if (!each->is_on()) in.start(*each);
-  }
+  in.start_the_stopped();
 }
 
 inline void damage_any_file(site& in, machine& it) {
@@ -198,9 +196,7 @@ inline void lose_part_and_start(site& in) {
   in.note_outage();
   const auto has_founded = [&] { return it.leads() && it.member().log().last().index < had; };
   if (is_alone && in.run.in().run_until(has_founded, 15s)) fail("a member leads without the records that it has lost");
-  for (machine* each : in.members()) {
-    if (!each->is_on()) in.start(*each);
-  }
+  in.start_the_stopped();
   if (!in.run.in().run_until([&it] { return it.is_up(); }, 30s)) {
     it.kill();
     in.tell(it, "gets its files back");

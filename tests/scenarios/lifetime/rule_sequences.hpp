@@ -20,21 +20,13 @@ struct trio {
   }
 };
 
-inline void await_writes(site& in) {
-  in.users.may_write = true;
-  const std::uint64_t length = in.check.length();
-  in.insist("the group takes no writes", [&] { return in.check.length() > length + 3 ? "" : "none was seen"; });
-}
-
 inline void part(site& in, machine& one, machine& other) {
   in.enemy.block(one, other, 10min);
   in.enemy.block(other, one, 10min);
 }
 
-inline void start_the_stopped(site& in) {
-  for (machine* each : in.members()) {
-    if (!each->is_on()) in.start(*each);
-  }
+inline void reunite(site& in) {
+  in.start_the_stopped();
   in.secure();
 }
 
@@ -50,9 +42,9 @@ inline void return_of_idle_successor(site& in) {
   if (!in.run.in().run_until(has_claim, 30s)) return in.calm();  // the call was forwarded, and has not arrived
   group.holder.kill();
   in.calm();
-  await_writes(in);
+  in.await_writes(3);
   const applied_write* const newest = in.check.now().newest;
-  start_the_stopped(in);
+  reunite(in);
   if (!includes(read_last_write(in), newest)) fail("a successor without writes has replaced " + in_words(newest->is));
 }
 
@@ -69,7 +61,7 @@ inline void promote_during_rise(site& in) {
   in.dawdle(1s);
   in.stop(group.leader);
   (void)in.transfer(group.holder);
-  start_the_stopped(in);
+  reunite(in);
 }
 
 /// A candidate that does not reach the leader fails once it has the promise of a member that does.
@@ -83,7 +75,7 @@ inline void lose_candidate_beside_leader(site& in) {
   group.holder.kill();
   in.pass(5s);
   in.calm();
-  start_the_stopped(in);
+  reunite(in);
 }
 
 /// A member forgets its promise with its disk, and then reaches only the deposed leader.
@@ -92,7 +84,7 @@ inline void empty_disk_beside_deposed(site& in) {
   part(in, group.leader, group.holder);
   group.leader.host.pause();
   in.insist("no follower takes over", [&] { return in.transfer(group.holder); });
-  await_writes(in);
+  in.await_writes(3);
   in.stop(group.holder);
   in.stop(group.laggard);
   in.wipe(group.laggard);
@@ -100,18 +92,18 @@ inline void empty_disk_beside_deposed(site& in) {
   in.start(group.laggard);
   in.pass(5s + up_to(in.random, 10s));
   in.calm();
-  start_the_stopped(in);
+  reunite(in);
 }
 
 /// The leader returns on an older copy. The only member that has the rest fails before the leader has fetched it.
 inline void lose_holder_after_older_leader(site& in) {
   const trio group(in);
-  await_writes(in);
+  in.await_writes(3);
   in.await_health();
   const image old = image_of(group.leader);
   in.stop(group.laggard);
-  await_writes(in);
-  await_writes(in);
+  in.await_writes(3);
+  in.await_writes(3);
   in.stop(group.leader);
   in.start(group.laggard);
   reach_others(in, group.leader);
@@ -122,16 +114,16 @@ inline void lose_holder_after_older_leader(site& in) {
   if (!in.run.in().run_until(has_promised, 60s)) in.give_up("a leader on an older copy asks for no promise");
   group.holder.kill();
   in.pass(10s + up_to(in.random, 10s));
-  start_the_stopped(in);
+  reunite(in);
 }
 
 /// Both disks that have the last writes are lost. All members answer, and the promotion must report the loss.
 inline void lose_both_copies(site& in) {
   const trio group(in);
-  await_writes(in);
+  in.await_writes(3);
   in.await_health();
   in.stop(group.laggard);
-  await_writes(in);
+  in.await_writes(3);
   for (machine* each : {&group.leader, &group.holder}) in.stop(*each);
   for (machine* each : {&group.leader, &group.holder}) in.wipe(*each);
   in.made.note_orphans();

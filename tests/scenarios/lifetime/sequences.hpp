@@ -92,9 +92,7 @@ inline void elect_twice_in_one_epoch(site& in) {
   in.start(former);
   in.start(emptied);
   in.pass(2s + up_to(in.random, 10s));
-  for (machine* each : in.members()) {
-    if (!each->is_on()) in.start(*each);
-  }
+  in.start_the_stopped();
   in.await_health();
 }
 

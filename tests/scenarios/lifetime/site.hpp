@@ -101,6 +101,16 @@ class site final : public life::site {
     }
     start_as_it_is(it);
   }
+  void start_the_stopped() {
+    for (machine* each : members()) {
+      if (!each->is_on()) start(*each);
+    }
+  }
+  void await_writes(std::uint64_t more_than) {
+    users.may_write = true;
+    const std::uint64_t length = check.length() + more_than;
+    insist("the group takes no writes", [&] { return check.length() > length ? "" : "none was seen"; });
+  }
   void start_as_it_is(machine& it) {
     tell(it, std::string(it.past.is_used ? "starts" : "starts empty") + " at " + it.where + ", version " +
                  std::to_string(it.code.version) + (it.code.oldest != 0 ? " without old code" : "") + options_of(it));
