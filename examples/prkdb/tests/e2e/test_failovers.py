@@ -403,6 +403,18 @@ class RandomRun(Test):
 
 
 class Failovers(Test):
+    def trio(self, *flags):
+        """A leader and two followers, which know each other and have one write."""
+        nodes = [Node(self, f"p{number}") for number in (1, 2, 3)]
+        nodes[0].start("leader", *flags, *BRIEF)
+        for each in nodes[1:]:
+            each.start("follower", "--leader", nodes[0].address, *BRIEF)
+        until(lambda: healthy(*nodes) and all(members(each) == {"p1", "p2", "p3"} for each in nodes))
+        written = nodes[0].put(0)
+        for each in nodes[1:]:
+            each.records(after=written)
+        return nodes
+
     def test_a_second_follower_with_the_same_id_is_refused(self):
         leader = self.leader("--min-followers", "1", *BRIEF)
         first = Unnamed(self, "first").start("follower", "--leader", leader.address, *BRIEF)
@@ -462,6 +474,35 @@ class Failovers(Test):
             new.start()
             until(lambda: new.http("PUT", "/collections/order/2", "{}").status == 200)
             self.assertEqual(promote(new), first, f"after a {end.__name__} and a restart")
+
+    def test_the_warning_outlasts_an_epoch_in_which_the_new_leader_has_fetched_more(self):
+        p1, p2, p3 = self.trio()
+        for count, last in enumerate((p2, p3, p1)):
+            written = p1.put(count)
+            for each in (p2, p3)[count:]:
+                each.records(after=written)
+            last.kill()
+        first = promote(p2.start())
+        self.assertIn("may have lost writes", "".join(first))
+        p2.stop()
+        p2.start()
+        p3.start()
+        until(lambda: healthy(p2, p3) and list(p2.records()) == ["0", "1"])
+        self.assertEqual(promote(p2), first)
+
+    def test_the_warning_of_a_promotion_that_has_ended_a_conflict_is_repeated_without_force(self):
+        p1, p2, p3 = self.trio()
+        p1.kill()
+        p3.kill()
+        promote(p2)
+        p2.put("of-2")
+        p2.kill()
+        promote(p3.start())
+        p3.put("of-3")
+        p2.start().complains("two histories")
+        forced = warnings(attempt(p2, "promote", "--force"))
+        self.assertIn("p3 has other writes", "".join(forced))
+        self.assertEqual(promote(p2), forced)
 
 
 if __name__ == "__main__":

@@ -293,6 +293,8 @@ awaitable<detail::replies> basic_node<Env>::collect_promises(const std::vector<s
 template <environment Env>
 awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, promotion& order) {
   const bool is_copy = is_detached();
+  const std::optional<claim> led = owns_latest() ? std::optional(latest()) : std::nullopt;
+  const std::string answered = own_origin().loss;  // a fetch may truncate that claim
   detail::replies promised = co_await collect_promises(members);
   for (;;) {
     const summary own = own_summary();
@@ -341,8 +343,12 @@ awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, pr
     }
   }
   origin from = core_.origin_of_bid();
-  const bool is_repeated = order.forces && order.loss.empty() && owns_latest();
-  from.loss = &order == promotion_.get() && !is_repeated ? order.loss : own_origin().loss;
+  // Until another node has led, the answer of this one's last promotion holds. Only an operator's order adds to it.
+  from.loss = order.loss;
+  if (led && (order.loss.empty() || &order != promotion_.get())) {
+    if (owns_latest()) from.loss = own_origin().loss;
+    if (!owns_latest() && !latest().outranks(*led)) from.loss = answered;
+  }
   std::optional<group_rule> rule =
       is_copy && latest().rule ? first_rule() : core_.rule_of_bid(own_summary(), own_seat());
   (rule ? rule->from : role_->from) = std::move(from);
