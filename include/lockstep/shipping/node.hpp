@@ -302,7 +302,7 @@ class basic_node : detail::source_checks {
   awaitable<void> promise(claim wanted);
   [[nodiscard]] bool has_founded_beside(const summary& stranger) const;
   void note_stranger(const summary& other);
-  [[nodiscard]] bool is_namesake(const summary& other) const;
+  bool learn_address(const seat& of);
   bool note_meeting(summary& other);
   void hear_of_leader(const summary& leader);
   void note_successor(const claim& next);

@@ -504,6 +504,22 @@ class Failovers(Test):
         self.assertIn("p3 has other writes", "".join(forced))
         self.assertEqual(promote(p2), forced)
 
+    def test_a_refused_namesake_does_not_hide_a_follower_from_a_promotion(self):
+        leader = self.leader(*BRIEF)
+        laggard = self.follower(leader, *BRIEF)
+        first = Unnamed(self, "first").start("follower", "--leader", leader.address, *BRIEF)
+        until(lambda: healthy(leader, first, laggard) and len(members(laggard)) == 3)
+        second = Unnamed(self, "second").start("follower", "--leader", leader.address, *BRIEF)
+        second.complains("has this id")
+        second.stop()
+        listed = attempt(leader, "members").stdout
+        self.assertIn(first.address, listed)
+        laggard.kill()
+        first.records(after=leader.put("paid"))
+        leader.kill()
+        promote(laggard.start())
+        self.assertIn("paid", laggard.records())
+
 
 if __name__ == "__main__":
     unittest.main()

@@ -165,14 +165,13 @@ void basic_node<Env>::note_stranger(const summary& other) {
   take({});
 }
 
-// Whether another node has the name of this one. Its address must not replace that node's.
+// The address of a namesake must not replace that of the node with a seat or a connection. @return whether it is news.
 template <environment Env>
-bool basic_node<Env>::is_namesake(const summary& other) const {
-  const seat its = followers_.seat_for(other.name, other.address, other.details ? other.details->directory : 0);
+bool basic_node<Env>::learn_address(const seat& of) {
   const auto has_name = [&](const std::vector<seat>& all) {
-    return std::any_of(all.begin(), all.end(), [&](const seat& it) { return keeps_out(it, its, latest()); });
+    return std::any_of(all.begin(), all.end(), [&](const seat& it) { return keeps_out(it, of, latest()); });
   };
-  return has_name(members()) || (other.details && has_name(followers_.identified()));
+  return !has_name(members()) && !has_name(followers_.identified()) && peers_.learn(of.name, of.address);
 }
 
 // @return whether the role's file has changed.
@@ -180,8 +179,8 @@ template <environment Env>
 bool basic_node<Env>::note_meeting(summary& other) {
   other.has_forked = other.has_forked || has_forked_from(other);
   const summary own = own_summary();
-  const bool is_new =
-      own.leads() && !other.is_legacy() && !is_namesake(other) && peers_.learn(other.name, other.address);
+  const seat its = followers_.seat_for(other.name, other.address, other.details ? other.details->directory : 0);
+  const bool is_new = own.leads() && !other.is_legacy() && learn_address(its);
   if (own.leads() && !other.is_legacy() && !detail::knows_rules(other)) note_older_member();
   if (is_new) ask_all_again();
   const step next = was_leader_ ? core_.met(own, other) : step();

@@ -22,6 +22,9 @@ basic_node<Env>::basic_node(Env& env, node_options options, state& data, basic_p
   store_.on_applied = [this](index_t last) { note_applied(last); };
   followers_.on_change = [this](bool is_older) {
     if (is_older) note_older_member();
+    for (const seat& each : followers_.identified()) {  // one that has moved has called beside its old connection
+      if (is(phase::leading) && learn_address(each)) ask_all_again();
+    }
     review_rule();
     store_.notify();
   };
