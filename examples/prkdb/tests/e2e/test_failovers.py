@@ -520,6 +520,27 @@ class Failovers(Test):
         promote(laggard.start())
         self.assertIn("paid", laggard.records())
 
+    def test_a_leader_on_a_copy_stops_when_a_follower_shows_the_conflict(self):
+        p1, p2, p3 = self.trio("--min-followers", "1")
+        p3.stop()
+        p1.stop()
+        copy = p1.directory.with_name("copy")
+        shutil.copytree(p1.directory, copy, ignore=shutil.ignore_patterns("role", "successor"))
+        p1.start()
+        until(lambda: p1.http("PUT", "/collections/order/1", "{}").status == 200)
+        p2.kill()
+        p1.kill()
+        shutil.rmtree(p1.directory)
+        copy.rename(p1.directory)
+        p1.start()
+        p3.start()
+        until(lambda: p1.http("PUT", "/collections/order/2", "{}").status == 200)
+        p2.start()
+        p1.complains("this node takes no writes")
+        self.assertFalse(healthy(p1))
+        self.assertIn("p2 has other writes", "".join(warnings(attempt(p1, "promote", "--force"))))
+        until(lambda: healthy(p1, p2, p3))
+
 
 if __name__ == "__main__":
     unittest.main()

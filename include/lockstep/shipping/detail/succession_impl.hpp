@@ -134,9 +134,9 @@ inline step succession::met(const summary& self, const summary& other) {
   if (other.is_returning() || other.is_candidate()) return {};  // that node decides
   if (phase_ == phase::following) return has_stepped_down_in_vain(self, other) ? enter({to::compare}) : step();
   if (phase_ != phase::leading) return {};
+  const claim& its = other.latest();
   const bool has_lost_records = (other.has_forked && other.log.last_write.epoch == self.latest().epoch) ||
-                                (other.latest().rule && other.latest().leader == self.name &&
-                                 other.latest().promoted_in() == self.latest().promoted_in());
+                                (its.rule && its.leader == self.name && its.epoch >= self.latest().promoted_in());
   if ((other.leads() || (has_lost_records && other.rule == lost_writes::kept)) && conflict(self, self, other)) {
     return enter({to::refuse, obstacle::conflict, &other});
   }
