@@ -541,6 +541,18 @@ class Failovers(Test):
         self.assertIn("p2 has other writes", "".join(warnings(attempt(p1, "promote", "--force"))))
         until(lambda: healthy(p1, p2, p3))
 
+    def test_the_promotion_of_a_second_database_names_the_first(self):
+        leader = self.leader(*BRIEF)
+        follower = self.follower(leader, *BRIEF)
+        follower.records(after=leader.put(1))
+        leader.kill()
+        shutil.rmtree(leader.directory)
+        leader.start().complains("so this node stops")
+        self.assertIn(f"{follower.name} has another database", attempt(leader, "health").stdout)
+        first = promote(leader)
+        self.assertIn(f"{follower.name} has another database", "".join(first))
+        self.assertEqual(promote(leader), first)
+
 
 if __name__ == "__main__":
     unittest.main()

@@ -149,10 +149,20 @@ bool basic_node<Env>::has_founded_beside(const summary& stranger) const {
   return options_.start == start_as::leader && role_->others.empty() && followers_.count() == 0;
 }
 
+// @return nothing if this node knows of no first database.
+template <environment Env>
+std::string basic_node<Env>::first_database() const {
+  const auto& [founded, holder] = founded_beside_;
+  return holder.empty() || !founded.is(latest()) ? std::string() : holder + " has another database";
+}
+
 template <environment Env>
 void basic_node<Env>::note_stranger(const summary& other) {
-  if (!leads() || other.latest().database == 0 || other.latest().database == latest().database) return;
-  const bool stops = is(phase::leading) && !promotion_ && has_founded_beside(other);
+  if (!owns_latest() || other.latest().database == 0 || other.latest().database == latest().database) return;
+  const bool is_second = has_founded_beside(other);
+  if (is_second) founded_beside_ = {latest(), other.name};
+  if (!leads()) return;
+  const bool stops = is(phase::leading) && !promotion_ && is_second;
   const bool is_member = other.others.contains(options_.name) || peers_.by_name().contains(other.name);
   if (stops || (other.leads() && is_member && rivals_.emplace(other.latest().database, other.name).second)) {
     program_.split_brain(other.name + (other.leads() ? " leads" : " has") + " another database" +

@@ -399,6 +399,8 @@ std::string basic_node<Env>::why_fenced() const {
   if (is(phase::waiting)) return obstacle_;
   if (!is(phase::following)) return "it begins a new epoch";
   const std::string& trouble = following_->trouble();
+  if (successor().epoch == 0 && !first_database().empty())
+    return first_database() + "; promote a node of the one to keep";
   if (successor().epoch == 0) return "it knows no leader; promote a node";
   return successor().leader + " leads since epoch " + std::to_string(successor().epoch) +
          (trouble.empty() ? "" : "; this node cannot follow: " + trouble);

@@ -332,6 +332,7 @@ awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, pr
     role_->others.clear();
     for (const summary& each : members) peers_.learn(each.name, each.address);
   }
+  if (order.loss.empty() && !first_database().empty()) order.loss = first_database() + ", whose writes are missing";
   if (!order.loss.empty()) {
     order.loss = with_last_write(order.loss);
     const summary own = own_summary();
