@@ -280,7 +280,7 @@ class basic_node : detail::source_checks {
   awaitable<void> found_history();
   void add_seats_of(const claim& found, std::set<std::string>& addresses) const;
   awaitable<detail::replies> survey(bool doubts_own_log);
-  awaitable<void> note_own_loss(const std::vector<summary>& members);
+  awaitable<void> note_own_loss(succession::answers members);
   [[nodiscard]] bool ends_node(const std::runtime_error& why) const;
   awaitable<void> compare();
   awaitable<void> carry_out(promotion& order);

@@ -294,6 +294,7 @@ awaitable<void> basic_node<Env>::introduce(std::string where) {
   }
   if (!source_) co_return;
   source_->address = where;
+  if (source_->latest().database == latest().database) co_await note_own_loss({&*source_, 1});
   const std::string& next = source_->referral;
   if (next.empty() || next == options_.address || next == leader_address() || !asked.from.may_share_database(*source_))
     co_return;

@@ -116,9 +116,12 @@ awaitable<detail::replies> basic_node<Env>::survey(bool doubts_own_log) {
 
 // The member that shows the loss may be gone at the next comparison.
 template <environment Env>
-awaitable<void> basic_node<Env>::note_own_loss(const std::vector<summary>& members) {
+awaitable<void> basic_node<Env>::note_own_loss(succession::answers members) {
   const summary own = own_summary();
-  if (!own.holds() || !latest().rule->now.has(role_->directory)) co_return;
+  const auto counts_it = [this](const summary& by) {
+    return by.holds() && by.latest().rule->now.has(role_->directory);
+  };
+  if (!counts_it(own) && std::none_of(members.begin(), members.end(), counts_it)) co_return;
   if (!succession::has_lost_own_records(own, members, own)) co_return;
   forget_directory();
   co_await store_role();

@@ -5,16 +5,19 @@
 
 namespace lockstep::shipping {
 
-// A leader that lacks records which it had synced has an older copy of its directory. It counts like an empty one.
+// A member that lacks records which it had synced as the leader, or knows nothing of its own promotion, has an older
+// copy of its directory. It counts like an empty one.
 inline bool succession::has_lost_own_records(const summary& self, answers others, const summary& member) {
   const auto shows_loss = [&](const summary& each) {
     const claim &its = each.latest(), &last = member.latest();
-    if (&each == &member || its.leader != last.leader || its.promoted_in() != last.promoted_in()) return false;
+    if (&each == &member) return false;
+    if (its.rule && its.leader == member.name && its.promoted_in() > member.highest().epoch) return true;
+    if (!member.leader.owns_latest || its.leader != last.leader || its.promoted_in() != last.promoted_in())
+      return false;
     if (!each.holds()) return each.log.last.index > member.log.last.index;
     return its.epoch > last.epoch || lacks(self, member, each, each.kept());
   };
-  return member.leader.owns_latest && !member.leads() &&
-         (shows_loss(self) || std::any_of(others.begin(), others.end(), shows_loss));
+  return !member.leads() && (shows_loss(self) || std::any_of(others.begin(), others.end(), shows_loss));
 }
 
 inline bool succession::is_confirmed(const summary& own, answers others, const claim& wanted) {
