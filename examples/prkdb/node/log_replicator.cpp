@@ -154,9 +154,7 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
     all[self.id] = {self.id, self.address};
     for (const shipping::seat& each : shipping_.members()) {
       all.try_emplace(each.name, member_entry{each.name, each.address});
-      const auto& followers = shipping_.followers();
-      const bool is_replaced = leads() && followers.is_connected(each.name) && !followers.counts(each.name);
-      all[each.name].votes = each.name == self.id ? shipping_.counts() : !is_replaced;
+      all[each.name].votes = shipping_.counts(each);
     }
     const bool knows_leader = leads() || shipping_.following().is_connected();
     member_list made;
@@ -170,7 +168,9 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
 
   void describe(node_status& into) override {
     into.min_followers = shipping_.min_followers();
-    for (const shipping::seat& each : shipping_.members()) into.members.push_back(each.name);
+    for (const shipping::seat& each : shipping_.members()) {
+      if (shipping_.counts(each)) into.members.push_back(each.name);
+    }
     into.epoch = shipping_.latest().epoch;
     into.repairs = shipping_.repairs();
     into.fenced = shipping_.is_fenced();

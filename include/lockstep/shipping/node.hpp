@@ -163,6 +163,8 @@ class basic_node : detail::source_checks {
   [[nodiscard]] std::map<std::string, std::string> known_nodes() const { return peers_.by_name(); }
   /// False while the group needs followers, and has not confirmed a rule with this node's directory.
   [[nodiscard]] bool counts() const;
+  /// Whether one of members() does: its seat is confirmed, and this node knows of no later directory of it.
+  [[nodiscard]] bool counts(const seat& member) const;
   /// The last claim of another node that this one has heard of.
   [[nodiscard]] const claim& successor() const noexcept { return role_->successor; }
   /// The number that holds for the group, as far as this node knows.

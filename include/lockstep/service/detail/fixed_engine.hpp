@@ -41,7 +41,7 @@ class fixed_engine final : public basic_engine<Env>, keepalive_log {
   void notify_changed() override {
     if (std::exchange(is_awaited_, false)) changed_.notify_all();
   }
-  [[nodiscard]] const std::map<node_id, std::string>& addresses() const override { return addresses_; }
+  [[nodiscard]] const std::map<node_id, std::string>& addresses() const override { return all_members_; }
   [[nodiscard]] std::vector<announcement> announcements() const override { return parts_->announcements(); }
   [[nodiscard]] std::uint64_t shown_time_ns(time_point now) const override { return parts_->clock().read(now); }
   void look() override {
@@ -122,7 +122,8 @@ class fixed_engine final : public basic_engine<Env>, keepalive_log {
   const std::vector<index_t> rejected_records_;
   const std::function<void(const member_event&)> on_event_;
   lockstep::detail::readiness_report readiness_;
-  std::map<node_id, std::string> addresses_;
+  std::map<node_id, std::string> addresses_;    // of the options
+  std::map<node_id, std::string> all_members_;  // also those that only the log names
   rpc_service peer_calls_;
   fixed_rounds<Env> peers_{env_, [this] { notify_changed(); }};
   lockstep::detail::leader_intake<Env> intake_{env_};

@@ -20,6 +20,7 @@ fixed_engine<Env>::fixed_engine(Env& env, Options& options, const member_options
     addresses_[member] = where.to_string();
     if (member != id_) peers_.add(member, where, cluster_, id_);
   }
+  all_members_ = addresses_;
   options.on_event = [this, of_engine = options.on_event, of_service = with.on_event](const member_event& event) {
     notify_changed();
     if (of_engine) of_engine(event);
@@ -124,9 +125,14 @@ awaitable<error_code> fixed_engine<Env>::changed(time_point until) {
 template <environment Env>
 awaitable<void> fixed_engine<Env>::follow_role() {
   std::pair<index_t, index_t> seen;
+  epoch_t term = 0;
   for (node_id leader = 0; !has_stopped_;) {
     const log_role now = ordering_->role();
     if (const node_id next = ordering_->leader(); std::exchange(leader, next) != next) notify_changed();
+    if (std::exchange(term, now.term) != now.term) {
+      all_members_ = addresses_;
+      all_members_.merge(ordering_->recorded_members());
+    }
     const auto progress = std::pair(log().acked().index, ordering_->acknowledged());
     if (std::exchange(seen, progress) != progress && !has_applied_log()) notify_changed();
     intake_.set_leading(now.appends);

@@ -375,9 +375,18 @@ const lineage& basic_node<Env>::leaders() const {
 
 template <environment Env>
 bool basic_node<Env>::counts() const {
-  if (!latest().rule || followers_in_force() == 0) return true;
-  const claim& applied = state_.leaders().latest;
-  return applied.rule && applied.rule->now.has(role_->directory) && latest().rule->now.has(role_->directory);
+  if (!latest().rule) return latest().database != 0 || options_.min_followers == 0;
+  return followers_in_force() == 0 || counts(own_seat());
+}
+
+template <environment Env>
+bool basic_node<Env>::counts(const seat& member) const {
+  const auto has_it = [&member](const claim& in) { return in.rule && in.rule->now.has(member.directory); };
+  std::vector<seat> present = leads() ? followers_.identified() : std::vector<seat>();
+  present.push_back(own_seat());
+  const seat* const named = seat_named(present, member.name);
+  const bool is_replaced = named && named->directory != member.directory;
+  return has_it(state_.leaders().latest) && has_it(latest()) && !is_replaced;
 }
 
 template <environment Env>

@@ -52,6 +52,7 @@ class ordering final : public lockstep::detail::fixed_ordering<Env>, basic_progr
     if (other == options_.id) return node_.counts();
     return !node_.latest().rule || node_.followers().counts(name_of(other));
   }
+  [[nodiscard]] std::map<node_id, std::string> recorded_members() override;
 
   [[nodiscard]] bool has_written() override;
   [[nodiscard]] bool may_lack_records() override { return node_.may_lack_writes(); }

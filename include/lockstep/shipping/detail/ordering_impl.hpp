@@ -4,6 +4,8 @@
 #include "lockstep/shipping/detail/ordering.hpp"
 #include "lockstep/storage/detail/directory_owner.hpp"
 
+#include <charconv>
+
 namespace lockstep::shipping::detail {
 
 inline constexpr const char* follow_purpose = "follow";
@@ -286,6 +288,17 @@ node_id ordering<Env>::leader() {
     if (id != options_.id && where.to_string() == followed) return id;
   }
   return 0;
+}
+
+template <environment Env>
+std::map<node_id, std::string> ordering<Env>::recorded_members() {
+  std::map<node_id, std::string> all;
+  for (const seat& each : node_.members()) {
+    node_id id = 0;
+    (void)std::from_chars(each.name.data() + (each.name.rfind(' ') + 1), each.name.data() + each.name.size(), id);
+    if (each.name == name_of(id)) all[id] = each.address;
+  }
+  return all;
 }
 
 template <environment Env>

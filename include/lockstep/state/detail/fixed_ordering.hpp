@@ -40,6 +40,8 @@ class fixed_ordering {
   [[nodiscard]] virtual std::size_t copies() { return parts().room().copies(); }
   /// Whether that member is among those that may. A follower knows that only of itself.
   [[nodiscard]] virtual bool counts(node_id /*other*/) { return true; }
+  /// The members that the log names, with their addresses. They change only with the term.
+  [[nodiscard]] virtual std::map<node_id, std::string> recorded_members() { return {}; }
 
   // --- a change of leader
 
