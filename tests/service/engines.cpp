@@ -67,6 +67,16 @@ TEST_P(shipping_engine, a_promotion_that_could_lose_writes_is_refused_with_the_r
   EXPECT_THAT(refused.text, testing::HasSubstr("writes would be lost"));
 }
 
+TEST_P(shipping_engine, a_leader_without_its_followers_tells_its_clients_so) {
+  start<counting>();
+  (void)add();
+  for (const node_id id : {2U, 3U}) group.member(id).crash();
+  run.in().run_for(30s);
+  auto fresh = client_of<counting>(at(1));
+  EXPECT_THAT(refusal_of(fresh.read(tally::look(), 3s)), HasSubstr("a write needs 1 followers"));
+  EXPECT_THAT(refusal_of(fresh.apply(tally::add(), 3s)), HasSubstr("a write needs 1 followers"));
+}
+
 // A watch from such an index at the old leader would skip that write.
 TEST_P(shipping_engine, a_stale_read_during_a_promotion_gives_no_index_that_the_old_leader_may_have_used) {
   acknowledge_alone();

@@ -322,7 +322,7 @@ TEST_F(prkdb_members, a_dead_follower_of_a_pair_is_replaced_by_one_with_its_id_a
   world.run_for(15s);
   EXPECT_FAULT(a.put_orders(2, 2), unavailable, "absent: the earlier n2");
   EXPECT_THAT(retire(a, "n2"), HasSubstr("forced"));
-  expect_warning_about("n2");
+  expect_warning_about("the earlier n2");
   EXPECT_TRUE(c.get(2, after(a.put_orders(2, 2))));
   a.machine->crash();
   c.promote();

@@ -100,6 +100,8 @@ class basic_engine {
   virtual awaitable<error_code> changed(time_point deadline) = 0;
   /// Wakes all callers of changed().
   virtual void notify_changed() = 0;
+  /// The text for a client that needs the leader, if this member is none.
+  [[nodiscard]] virtual std::string why_not_leading(const char* usual) { return usual; }
   /// The current members, with the addresses to which requests are forwarded.
   [[nodiscard]] virtual const std::map<node_id, std::string>& addresses() const = 0;
   /// What the other members that apply records have announced about their features and their service's shape.

@@ -264,6 +264,8 @@ class basic_node : detail::source_checks {
   [[nodiscard]] std::optional<group_rule> plan_change();
   void review_rule();
   awaitable<void> change_rule();
+  [[nodiscard]] std::string name_of_absent(const std::string& name) const;
+  [[nodiscard]] std::string warning_of(const group_rule& made) const;
   void report_change(std::uint64_t followers_before, const group_rule& made);
 
   // detail/node_writes.hpp

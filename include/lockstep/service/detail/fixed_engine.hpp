@@ -42,6 +42,10 @@ class fixed_engine final : public basic_engine<Env>, keepalive_log {
     if (std::exchange(is_awaited_, false)) changed_.notify_all();
   }
   [[nodiscard]] const std::map<node_id, std::string>& addresses() const override { return all_members_; }
+  [[nodiscard]] std::string why_not_leading(const char* usual) override {
+    const std::string waits_for = !has_stopped_ && ordering_->role().tenure != 0 ? ordering_->not_ready() : "";
+    return waits_for.empty() ? usual : waits_for;
+  }
   [[nodiscard]] std::vector<announcement> announcements() const override { return parts_->announcements(); }
   [[nodiscard]] std::uint64_t shown_time_ns(time_point now) const override { return parts_->clock().read(now); }
   void look() override {

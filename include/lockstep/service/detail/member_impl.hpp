@@ -399,7 +399,7 @@ template <environment Env>
 awaitable<void> basic_serving_member<Env>::answer_as_leader(std::uint32_t method, const rpc_request& in,
                                                             rpc_reply& out) {
   if (!leads() && !engine_->operates_anywhere(method)) {
-    out.fail(refused_not_leader, "this node does not lead");
+    out.fail(refused_not_leader, engine_->why_not_leading("this node does not lead"));
     co_return;
   }
   try {
@@ -431,7 +431,7 @@ awaitable<void> basic_serving_member<Env>::answer_read(const rpc_request& in, rp
   if (place.is_answered()) co_return detail::reply_with(done, out);
   const error_code late = co_await engine_->read_barrier(deadline - this->env().now(), /*may_refer=*/true);
   if (late) {
-    out.fail(refused_not_leader, "this node has no leader");
+    out.fail(refused_not_leader, engine_->why_not_leading("this node has no leader"));
     co_return;
   }
   if (!in.has_room()) co_await in.wait_for_room();

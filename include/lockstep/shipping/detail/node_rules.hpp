@@ -7,15 +7,19 @@
 #include "lockstep/shipping/node.hpp"
 
 namespace lockstep::shipping {
-namespace detail {
 
-inline std::string warning_of(const group_rule& made) {
-  if (made.overruled.empty()) return {};
-  return "the change was forced, so do not promote these members before they have followed again: " +
-         names_of(made.overruled, std::identity());
+// A member that is absent, although a node of its name may be connected.
+template <environment Env>
+std::string basic_node<Env>::name_of_absent(const std::string& name) const {
+  return followers_.is_connected(name) ? "the earlier " + name : name;
 }
 
-}  // namespace detail
+template <environment Env>
+std::string basic_node<Env>::warning_of(const group_rule& made) const {
+  if (made.overruled.empty()) return {};
+  return "the change was forced, so do not promote these members before they have followed again: " +
+         detail::names_of(made.overruled, [this](const std::string& name) { return name_of_absent(name); });
+}
 
 template <environment Env>
 std::size_t basic_node<Env>::followers_in_force() const {
@@ -197,7 +201,7 @@ void basic_node<Env>::report_change(std::uint64_t followers_before, const group_
       {about::leader, false,
        "epoch " + std::to_string(latest().epoch) + " has min_followers = " + std::to_string(now) + counted});
   if (now < followers_before) report_lowering(followers_before, now);
-  if (!made.overruled.empty()) program_.report({about::leader, true, detail::warning_of(made)});
+  if (!made.overruled.empty()) program_.report({about::leader, true, warning_of(made)});
 }
 
 template <environment Env>
@@ -232,7 +236,7 @@ awaitable<std::string> basic_node<Env>::retire(std::string name) {
   if (counts()) throw error(fault::unavailable, "too few members are connected to store the change");
   if (!is(phase::leading) || !store_.is_confirmed())
     throw error(fault::outcome_unknown, "too few members have stored the change; outcome unknown");
-  std::string warning = directory != 0 ? detail::warning_of(*latest().rule) : std::string();
+  std::string warning = directory != 0 ? warning_of(*latest().rule) : std::string();
   if (!followers_.is_connected(name)) role_->others.erase(name);
   ask_all_again();
   co_await store_role();

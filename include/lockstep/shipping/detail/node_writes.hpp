@@ -30,9 +30,7 @@ std::string basic_node<Env>::missing_followers() const {
   std::vector<seat> absent = members();
   std::erase_if(absent, [this](const seat& it) { return it.name == options_.name || followers_.counts(it.name); });
   if (absent.empty()) return text;
-  const auto name_of = [this](const seat& it) {
-    return followers_.is_connected(it.name) ? "the earlier " + it.name : it.name;
-  };
+  const auto name_of = [this](const seat& it) { return name_of_absent(it.name); };
   text += ", and enough members must store that it joins; absent: " + detail::names_of(absent, name_of) +
           ". Start or retire them";
   return text;
