@@ -106,6 +106,11 @@ class promises {
     its.promotion->is_forced = true;
     its.forced_until = in_.now() + limit;  // the client may repeat it
   }
+  /// A promotion outlasts its caller, and may wait twice for silent members.
+  void may_be_promoting(const machine& it, duration asked_at) {
+    duration& until = files_[it.id].forced_until;
+    if (until > asked_at) until = std::max(until, in_.now() + 10s);
+  }
   void has_promoted(machine& it, const std::string& loss) {
     look_at(it, /*is_promoted=*/true);
     if (it.newest_reign == 0) return;

@@ -291,6 +291,7 @@ class site final : public life::site {
   }
   void has_transferred(life::machine& to, duration asked_at, const raft::group_answer& done) override {
     if (kind != engine::shipping) return;
+    if (done.outcome_unknown) made.may_be_promoting(at(to.id), asked_at);
     if (!done.ok()) return made.was_refused(at(to.id), asked_at, done.message());
     if (to.is_up()) made.has_promoted(at(to.id), std::string(as_text(done.result.view())));
     if (done.result.empty() || !random.chance(0.2)) return;
