@@ -1,8 +1,10 @@
 """What an operator changes in a service_program without a new build: its settings, its limits and its address."""
 
+import json
 import os
 import re
 import resource
+import shutil
 import time
 from contextlib import ExitStack, closing
 
@@ -70,6 +72,24 @@ class Settings(GroupCase):
         self.start(2, "shipping", "--min-followers", "0", "--lowers-min-followers")
         until(lambda: self.attempt(*self.ctl_command("transfer", "2")).returncode == 0)
         self.assertEqual(client.apply("add", who="ann", amount=1), {"now": 2})
+
+    def roles(self, at: str) -> dict[int, str]:
+        rows = json.loads(self.attempt(*self.ctl_command("-o", "json", "status", at=at)).stdout or "[]")
+        return {row["id"]: row["role"] for row in rows}
+
+    def test_status_lists_the_members_that_count_whatever_the_options_say(self) -> None:
+        self.environment["LOCKSTEP_MIN_FOLLOWERS"] = "1"
+        self.found(2, "shipping")
+        self.client().apply("add", who="ann", amount=1)
+        self.addresses.append(f"{HOST}:{next(PORTS)}")
+        self.kill(1)
+        for node in 1, 3:
+            self.start(node, "shipping")
+        until(lambda: self.roles(self.addresses[1]) == {1: "leader", 2: "voter", 3: "voter"})
+        self.kill(1)
+        shutil.rmtree(self.root / "sample-1")
+        self.start(1, "shipping")
+        until(lambda: self.roles(self.addresses[1]) == {1: "learner", 2: "voter", 3: "voter"})
 
     def check_clients(self, count: int) -> None:
         """Member 1 answers each of them while all are connected, refuses one more, and still admits an operator."""

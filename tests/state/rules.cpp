@@ -198,6 +198,27 @@ TEST_F(shipping_rules, a_leader_on_an_older_copy_still_waits_when_the_member_tha
   EXPECT_EQ(applied_at(1), 31U);
 }
 
+TEST_F(shipping_rules, a_leader_on_a_copy_from_before_its_promotion_does_not_count) {
+  start_all();
+  sim::disk older = machine(2).storage.process_crash();
+  ASSERT_EQ(promote(2), "");
+  ASSERT_TRUE(comes_to_agree());
+  world.net().isolate(machine(3));
+  write_at(2, 30);
+  machine(2).crash();
+  machine(2).storage = std::move(older);
+  start(2);
+  ASSERT_TRUE(
+      comes_true([&] { return events(2).find("lacks records that it has acknowledged") != std::string::npos; }));
+  machine(1).crash();
+  world.net().rejoin(machine(3));
+  EXPECT_THAT(promote(3), HasSubstr("it needs 2 members that have their data, and reaches 1"));
+  start(1);
+  world.run_for(1s);
+  EXPECT_EQ(promote(3), "");
+  expect_all_kept();
+}
+
 TEST_F(shipping_rules, an_emptied_member_that_has_only_its_own_old_epoch_remembers_its_last_leader) {
   options.min_followers = 0;
   start_all();
