@@ -197,6 +197,8 @@ class checker {
   void excuse_transfer(duration length) { paused_until_ = std::max(paused_until_, world_.elapsed() + length); }
   /// Faults may keep a leader from writing a timer's record until then.
   void excuse_delays(duration until) { delayed_until_ = std::max(delayed_until_, until); }
+  /// The end of the last blow to a member.
+  std::function<duration()> troubled_until;
 
   /// A wrong log time fails the run only at its end, so that the harm that it does is reported first.
   void finish() const {
@@ -315,6 +317,7 @@ class checker {
 
   // A new leader may answer a read just before it writes the timer's record, so one late read proves nothing.
   void check_alarms(const moment& asked, const page& got, const applied_write* found) {
+    excuse_delays(troubled_until());
     for (auto& [id, set] : calls_) {
       if (set.alarm == 0s || set.effects.empty() || wrong_time_) continue;
       const applied_write& it = *set.effects.back();

@@ -16,6 +16,11 @@ class promises {
  public:
   promises(const life::site& in, std::deque<machine>& all, lineage& known, checker& check)
       : in_(in), all_(all), known_(known), check_(check) {
+    check.troubled_until = [this] {
+      duration last{};
+      for (const machine& each : all_) last = std::max(last, each.troubled_until);
+      return last;
+    };
     check.on_acknowledged = [this](applied_write& it) { require_stored(it, at(it.by->of)); };
   }
 
@@ -228,11 +233,13 @@ class promises {
     its.checked_promotion = now.epoch;
     its.found_no_followers = now.min_followers() == 0;
     const bool is_forced = (its.promotion && its.promotion->is_forced) || in_.now() < its.forced_until;
+    if (its.found_no_followers) promoted_alone_at_ = in_.now();  // its next epoch may repeat that warning
     if (its.found_no_followers || is_forced || now.epoch == 1 || it.up_since == in_.now()) return;
     require_quorum(it, now.epoch);
     const auto may_explain_loss = [this](node_id id) {
       const duration changed_at = files_[id].changed_at;
-      return at(id).claim().min_followers() == 0 || changed_at + 60s > in_.now() || changed_at >= healthy_at;
+      return at(id).claim().min_followers() == 0 || changed_at + 60s > in_.now() ||
+             std::max(changed_at, promoted_alone_at_) >= healthy_at;
     };
     if (now.lossy_epoch() == now.epoch && std::none_of(in_.member_ids.begin(), in_.member_ids.end(), may_explain_loss))
       fail(it.host.name + " has warned of a loss after a harmless failover: " + now.rule->from.loss);
@@ -414,6 +421,7 @@ class promises {
   const life::site& in_;
   std::deque<machine>& all_;
   lineage& known_;
+  duration promoted_alone_at_{};
   checker& check_;
   duration leaderless_since_ = duration::max();
   bool has_rival_ = false;

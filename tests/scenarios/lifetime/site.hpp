@@ -276,7 +276,7 @@ class site final : public life::site {
     life::site::note_operation(on, done);
   }
   void look_at(life::machine& it) override {
-    check.excuse_delays(std::max(faults_end, it.troubled_until));
+    check.excuse_delays(faults_end);
     if (it.leads() && !it.view().not_ready.empty()) note_outage();  // it may be about to serve without a majority
     made.look_at(at(it.id));
     life::site::look_at(it);
