@@ -304,8 +304,10 @@ class basic_node : detail::source_checks {
   [[nodiscard]] summary own_summary();
   [[nodiscard]] bool has_forked_from(const summary& other);
   awaitable<void> promise(claim wanted);
+  [[nodiscard]] bool was_promoted(const claim& leader) const;
   [[nodiscard]] bool has_founded_beside(const summary& stranger) const;
-  [[nodiscard]] std::string first_database() const;
+  void note_other_writes(const summary& holder, const char* what);
+  [[nodiscard]] std::string other_writes() const;
   void note_stranger(const summary& other);
   bool learn_address(const seat& of);
   bool note_meeting(summary& other);
@@ -383,7 +385,11 @@ class basic_node : detail::source_checks {
   gate draining_{env_.get_executor()};
   std::uint64_t rounds_ = 1;                          // rises when all peers must be asked again
   std::set<std::pair<epoch_t, std::string>> rivals_;  // that it has reported
-  std::pair<claim, std::string> founded_beside_;      // its claim then, and a member of the first database
+  struct {
+    claim own;           // this node's claim then
+    std::string holder;  // empty: none is known
+    std::string text;
+  } other_writes_;  // the last member with writes that this leader can never fetch
 
   // As a follower:
   bool supplies_ = false;  // from a promise until it follows

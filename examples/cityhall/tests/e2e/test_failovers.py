@@ -290,6 +290,15 @@ class Failovers(Test):
             until(lambda: new.put("key"))
             self.assertEqual(new.promote(), first, f"after a {end.__name__} and a restart")
 
+    def test_the_promotion_of_an_emptied_leader_names_the_replica_that_has_its_keys(self):
+        leader, replica = Node(self, 1).start("leader"), Node(self, 2)
+        replica.start(*replica.as_replica_of([leader]))
+        until(lambda: leader.put("key") and replica.healthy_role() and replica.keys())
+        leader.kill()
+        shutil.rmtree(leader.data)
+        leader.start()
+        self.assertIn("has another database", until(leader.promote))
+
 
 if __name__ == "__main__":
     unittest.main()

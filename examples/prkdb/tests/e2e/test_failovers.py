@@ -490,19 +490,34 @@ class Failovers(Test):
         until(lambda: healthy(p2, p3) and list(p2.records()) == ["0", "1"])
         self.assertEqual(promote(p2), first)
 
-    def test_the_warning_of_a_promotion_that_has_ended_a_conflict_is_repeated_without_force(self):
+    def conflict(self):
+        """Two leaders of one epoch with a write each. The promotion of the first has lost nothing."""
         p1, p2, p3 = self.trio()
-        p1.kill()
         p3.kill()
-        promote(p2)
+        self.assertEqual(promote(p2), [])
         p2.put("of-2")
+        p1.kill()
         p2.kill()
         promote(p3.start())
         p3.put("of-3")
         p2.start().complains("two histories")
-        forced = warnings(attempt(p2, "promote", "--force"))
+        return p2, p3
+
+    def test_the_warning_of_a_promotion_that_has_ended_a_conflict_is_repeated_without_force(self):
+        kept, other = self.conflict()
+        forced = warnings(attempt(kept, "promote", "--force"))
         self.assertIn("p3 has other writes", "".join(forced))
-        self.assertEqual(promote(p2), forced)
+        epoch = kept.status()["epoch"]
+        until(lambda: healthy(kept, other))
+        self.assertEqual(promote(kept), forced)
+        self.assertEqual(kept.status()["epoch"], epoch)
+
+    def test_a_promotion_names_the_other_side_of_a_conflict_that_is_down(self):
+        kept, other = self.conflict()
+        other.kill()
+        first = promote(kept)
+        self.assertIn("p3 has other writes", "".join(first))
+        self.assertEqual(promote(kept), first)
 
     def test_a_refused_namesake_does_not_hide_a_follower_from_a_promotion(self):
         leader = self.leader(*BRIEF)

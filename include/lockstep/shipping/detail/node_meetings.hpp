@@ -131,14 +131,16 @@ awaitable<void> basic_node<Env>::answer_call(const rpc_request& in, rpc_reply& o
   write_value(out.body(), own);
 }
 
+template <environment Env>
+bool basic_node<Env>::was_promoted(const claim& leader) const {
+  return leader.promoted_in() > 1 && leader.promoted_in() >= options_.promotion_step;
+}
+
 // Whether this leader has founded its database in ignorance of that of `stranger`, which counts it as a member. A
 // promotion confirms a database, and so does a restore. Where any node may follow, so does a follower, unless the
 // stranger was promoted.
 template <environment Env>
 bool basic_node<Env>::has_founded_beside(const summary& stranger) const {
-  const auto was_promoted = [this](const claim& of) {
-    return of.promoted_in() > 1 && of.promoted_in() >= options_.promotion_step;
-  };
   if (was_promoted(latest()) || role_->others.contains(stranger.name)) return false;
   if (rules().has_fixed_members) {
     return leaders().epochs.front().index == 1 && peers_.by_name().contains(stranger.name) &&
@@ -149,21 +151,29 @@ bool basic_node<Env>::has_founded_beside(const summary& stranger) const {
   return options_.start == start_as::leader && role_->others.empty() && followers_.count() == 0;
 }
 
-// @return nothing if this node knows of no first database.
+// A promotion gives those writes up, and their holder may be down by then.
 template <environment Env>
-std::string basic_node<Env>::first_database() const {
-  const auto& [founded, holder] = founded_beside_;
-  return holder.empty() || !founded.is(latest()) ? std::string() : holder + " has another database";
+void basic_node<Env>::note_other_writes(const summary& holder, const char* what) {
+  if (owns_latest()) other_writes_ = {latest(), holder.name, holder.name + " has " + what};
+}
+
+template <environment Env>
+std::string basic_node<Env>::other_writes() const {
+  const claim& then = other_writes_.own;
+  const bool still_holds = owns_latest() && then.database == latest().database &&
+                           then.promoted_in() == latest().promoted_in() && !other_writes_.holder.empty();
+  return still_holds ? other_writes_.text : std::string();
 }
 
 template <environment Env>
 void basic_node<Env>::note_stranger(const summary& other) {
   if (!owns_latest() || other.latest().database == 0 || other.latest().database == latest().database) return;
+  const bool is_member = other.others.contains(options_.name) || peers_.by_name().contains(other.name);
   const bool is_second = has_founded_beside(other);
-  if (is_second) founded_beside_ = {latest(), other.name};
+  const bool was_led_here = other.latest().leader == options_.name && other.rule != lost_writes::unwanted;
+  if (is_second || (was_led_here && !was_promoted(latest()))) note_other_writes(other, "another database");
   if (!leads()) return;
   const bool stops = is(phase::leading) && !promotion_ && is_second;
-  const bool is_member = other.others.contains(options_.name) || peers_.by_name().contains(other.name);
   if (stops || (other.leads() && is_member && rivals_.emplace(other.latest().database, other.name).second)) {
     program_.split_brain(other.name + (other.leads() ? " leads" : " has") + " another database" +
                          (stops ? ", so this node stops" : "") +
@@ -196,7 +206,10 @@ bool basic_node<Env>::note_meeting(summary& other) {
   const step next = was_leader_ ? core_.met(own, other) : step();
   take(next);
   const claim& theirs = other.highest();
-  const bool is_conflict = core_.conflict(own, own, other);
+  const bool is_overruled = !other.leads() && latest().lossy_epoch() > other.latest().epoch;  // it will truncate
+  const bool is_conflict = !is_overruled && core_.conflict(own, own, other);
+  if (is_conflict) note_other_writes(other, "other writes");
+  if (other.name == other_writes_.holder && own.log.has_writes_of(other.log) && !other.has_forked) other_writes_ = {};
   if (is(phase::leading) && (is_conflict || !succession::may_follow(other, latest()))) is_challenged_ = true;
   if (is(phase::leading) && (other.leads() || is_conflict) && rivals_.emplace(theirs.epoch, theirs.leader).second) {
     program_.split_brain(is_conflict ? explain({step::to::refuse, obstacle::conflict, &other})

@@ -270,6 +270,7 @@ awaitable<void> basic_node<Env>::close_parts() {
 template <environment Env>
 void basic_node<Env>::take(const step& next) {
   if (next.next == step::to::refuse) note_obstacle(explain(next));
+  if (next.why == obstacle::conflict) note_other_writes(*next.about, "other writes");
   const phase before = std::exchange(taken_, core_.is());
   if (is(before)) return;
   if (is(phase::following)) {
@@ -408,8 +409,7 @@ std::string basic_node<Env>::why_fenced() const {
   if (is(phase::waiting)) return obstacle_;
   if (!is(phase::following)) return "it begins a new epoch";
   const std::string& trouble = following_->trouble();
-  if (successor().epoch == 0 && !first_database().empty())
-    return first_database() + "; promote a node of the one to keep";
+  if (successor().epoch == 0 && !other_writes().empty()) return other_writes() + "; promote a node of the one to keep";
   if (successor().epoch == 0) return "it knows no leader; promote a node";
   return successor().leader + " leads since epoch " + std::to_string(successor().epoch) +
          (trouble.empty() ? "" : "; this node cannot follow: " + trouble);

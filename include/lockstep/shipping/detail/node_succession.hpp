@@ -16,7 +16,7 @@ awaitable<std::string> basic_node<Env>::promote_until(time_point deadline, bool 
     return store_.wait_for_change(deadline);
   };
   while ((promotion_ || is(phase::comparing)) && !closing_.has_begun()) co_await next_change();
-  if (is(phase::leading) && !forces && !is_challenged_) co_return own_origin().loss;
+  if (is(phase::leading) && !forces && !is_challenged_ && other_writes().empty()) co_return own_origin().loss;
   const auto mine = promotion_ =
       std::make_shared<promotion>();  // it outlasts its caller: a fenced leader needs its successor
   mine->forces = forces;
@@ -298,6 +298,8 @@ awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, pr
   const bool is_copy = is_detached();
   const std::optional<claim> led = owns_latest() ? std::optional(latest()) : std::nullopt;
   const std::string answered = own_origin().loss;  // a fetch may truncate that claim
+  const auto is_holder = [this](const summary& each) { return each.name == other_writes_.holder; };
+  const std::string given_up = std::any_of(members.begin(), members.end(), is_holder) ? "" : other_writes();
   detail::replies promised = co_await collect_promises(members);
   for (;;) {
     const summary own = own_summary();
@@ -335,7 +337,7 @@ awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, pr
     role_->others.clear();
     for (const summary& each : members) peers_.learn(each.name, each.address);
   }
-  if (order.loss.empty() && !first_database().empty()) order.loss = first_database() + ", whose writes are missing";
+  if (!given_up.empty()) order.loss += (order.loss.empty() ? "" : "; ") + given_up + ", which this node gives up";
   if (!order.loss.empty()) {
     order.loss = with_last_write(order.loss);
     const summary own = own_summary();
