@@ -47,6 +47,7 @@ class machine final : public life::machine, clerk {
     bool is_confirmed = true;
     bool has_met_group = false;   ///< since its start: it follows, or has learned that it does not count
     bool breaks_promise = false;  ///< it follows a leader of an earlier epoch than it has promised
+    bool is_of_log = true;        ///< false: of the state, which is being replaced
 
     [[nodiscard]] std::size_t min_followers() const { return rule ? rule->now.min_followers : 0; }
   };

@@ -377,9 +377,11 @@ class promises {
     };
     if (in_.kind != engine::shipping) return judge(lacking, by);
     // A successor goes by the newest claim that it finds. Without min_followers in that, it warns.
-    // A member may have stopped before its last claim was seen.
-    std::erase_if(
-        lacking, [this](node_id id) { return !at(id).is_up() && at(id).durable.last_epoch() != at(id).claim().epoch; });
+    // A member may have stopped before its last claim was seen. One that replaces its state promises only afterwards.
+    std::erase_if(lacking, [this](node_id id) {
+      const machine::last_claim& seen = at(id).claim();
+      return !(at(id).is_up() && seen.is_of_log) && at(id).durable.last_epoch() != seen.epoch;
+    });
     for (const node_id id : lacking) {
       std::set<node_id> no_newer = lacking;
       std::erase_if(no_newer, [&](node_id other) { return at(other).claim().outranks(at(id).claim()); });
