@@ -31,6 +31,7 @@ int main(int argc, char** argv) {
   const bool careless = argc == 2 && std::string_view(argv[1]) == "careless";
   sim::explore_options options;
   options.seeds = 200;
+  options.limits.time = std::chrono::minutes(10);  // so that shrinking ends also on a busy machine
   const auto found = sim::explore({"tickets", "", [=](auto& run) { draw_tickets(run, careless); }}, options);
   std::cout << found.seeds << " seeds, " << found.failures << " failed, " << found.different.size()
             << " ran differently the second time\n";
