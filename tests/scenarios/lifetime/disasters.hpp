@@ -33,9 +33,13 @@ inline void back_up(site& in) {
   if (in.member_ids == in.voter_ids) made.voters = addresses_of(in, in.voter_ids);
   const bool is_cut = in.random.chance(0.5);
   if (is_cut) cut_console(in);
+  const duration asked_at = in.now();
   made.files = life::take_backup(in);
-  while (made.promised && (made.promised->is_excused || in.known.may_be_lost(*made.promised)))
-    made.promised = made.promised->parent;
+  const std::size_t supplier = in.made.oldest_rival_since(asked_at);
+  const auto may_lack = [&](const applied_write& it) {
+    return it.is_excused || in.known.may_be_lost(it) || it.by->number > supplier;
+  };
+  while (made.promised && may_lack(*made.promised)) made.promised = made.promised->parent;
   in.backups.push_back(std::move(made));
   in.run.tell("  backup " + std::to_string(in.backups.size()) + " is made");
   if (is_cut) in.pass(1s);

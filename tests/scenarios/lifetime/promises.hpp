@@ -101,6 +101,15 @@ class promises {
     return in_.now() < rival_seen_at_ + time;
   }
 
+  /// The first reign whose leader has gone on beside its successor since then; SIZE_MAX if there is none.
+  [[nodiscard]] std::size_t oldest_rival_since(duration time) {
+    note_rivals();
+    for (const auto& [number, seen_at] : rival_at_) {
+      if (seen_at >= time) return number;
+    }
+    return SIZE_MAX;
+  }
+
   // --- what the operator does
 
   void will_promote(const machine& it, bool forces, duration limit) {
@@ -254,10 +263,13 @@ class promises {
   }
 
   void note_rivals() {
-    const bool has_one = std::any_of(all_.begin(), all_.end(), [this](const machine& it) {
-      return it.newest_reign != 0 && it.newest_reign != known_.reigns.size() && it.leads() &&
-             known_.may_have_rival(known_.reigns[it.newest_reign - 1]);
-    });
+    bool has_one = false;
+    for (const machine& it : all_) {
+      if (it.newest_reign == 0 || it.newest_reign == known_.reigns.size() || !it.leads()) continue;
+      if (!known_.may_have_rival(known_.reigns[it.newest_reign - 1])) continue;
+      has_one = true;
+      rival_at_[it.newest_reign] = in_.now();
+    }
     if (std::exchange(has_rival_, has_one) || has_one) rival_seen_at_ = in_.now();
   }
 
@@ -424,6 +436,7 @@ class promises {
   std::deque<machine>& all_;
   lineage& known_;
   duration promoted_alone_at_{};
+  std::map<std::size_t, duration> rival_at_;  // when each such reign was seen last
   checker& check_;
   duration leaderless_since_ = duration::max();
   bool has_rival_ = false;
