@@ -32,11 +32,14 @@ class durable_state {
     if (kind_ == engine::raft) return hard_state(directory_);
     if (kind_ == engine::sequencer) return hard_state(directory_ + (of_election ? "/election" : "/order"));
     promise found{last_epoch()};
-    const auto bytes = disk_.bytes(directory_ + "/role", sim::view::durable);
-    if (!bytes || bytes->size() < 8) return found;
-    const auto role = read_value<shipping::detail::role>(bytes_view(*bytes).subspan(8));
-    if (role) found.term = std::max(found.term, role->promised.epoch);
+    if (const auto stored = role()) found.term = std::max(found.term, stored->promised.epoch);
     return found;
+  }
+  /// Of a shipping member.
+  [[nodiscard]] std::optional<shipping::detail::role> role() {
+    const auto bytes = disk_.bytes(directory_ + "/role", sim::view::durable);
+    if (!bytes || bytes->size() < 8) return std::nullopt;
+    return read_value<shipping::detail::role>(bytes_view(*bytes).subspan(8));
   }
 
  private:

@@ -180,7 +180,13 @@ inline void follow_with_other_rule(site& in) {
       (in.wanted.min_followers + in.random.between(1, in.member_ids.size() - 1)) % in.member_ids.size();
   it.lowers_min_followers = in.has_lowered = true;
   in.start_as_it_is(it);
-  if (!in.run.in().run_until([&it] { return is_ready(it); }, 60s)) in.give_up("a follower's options keep it out");
+  const auto goes_by_options = [&in] {  // since it has lost its role, it has not stored that all members know rules
+    machine* const leader = in.leader() ? &in.at(in.leader()->id) : nullptr;
+    const auto role = leader ? leader->durable.role() : std::nullopt;
+    return role && role->has_older_members && !leader->claim().rule;
+  };
+  if (!in.run.in().run_until([&it] { return is_ready(it); }, 60s) && !goes_by_options())
+    in.give_up("a follower's options keep it out");
   if (it.claim().min_followers() != in.wanted.min_followers) fail("a follower's options have changed the rule");
   in.restart(it);
   in.await_health();
