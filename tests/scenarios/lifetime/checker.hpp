@@ -268,7 +268,12 @@ class checker {
       return it.answer == "" && it.sought_at > *lost.acknowledged_at &&
              std::any_of(it.within_reach.begin(), it.within_reach.end(), is_of_that_leader);
     };
-    if (std::all_of(begin + std::ptrdiff_t(lost.by->number), begin + std::ptrdiff_t(last_reign), denies))
+    const auto end_of_own = begin + std::ptrdiff_t(lost.by->number);
+    const auto had_warned = [&lost](const reign& it) {  // that leader was promoted without hearing of this one
+      return it.era == lost.by->era && it.term > lost.by->term && it.answer != "";
+    };
+    if (std::none_of(begin, end_of_own, had_warned) &&
+        std::all_of(end_of_own, begin + std::ptrdiff_t(last_reign), denies))
       fail("a promotion has reported no loss, but " + in_words(lost.is) + " is gone");
   }
 

@@ -19,6 +19,7 @@ struct reign {
   std::uint64_t number = 0;  ///< from 1, in the order in which they began
   node_id of = 0;
   epoch_t term = 0;
+  unsigned era = 0;
   duration sought_at{};
   duration began_at{};
   bool has_led = false;  ///< a promoted member takes no writes until enough followers have connected
@@ -68,6 +69,7 @@ class lineage {
     made.number = reigns.size();
     made.of = of;
     made.term = term;
+    made.era = era;
     return made;
   }
   /// The newest reign of that term; that of `likely` if two members have led it. Null: there was none.
