@@ -378,7 +378,8 @@ class promises {
       if (each.past.is_used && each.durable.has(it.at)) {
         files_[each.id].stored = &it;
       } else if (is_member && is_whole(each) && !each.is_obscured()) {
-        lacking.insert(each.id);
+        // It may have acknowledged the write just before its disk was changed.
+        if (files_[each.id].changed_at <= check_.asked_at(it.is)) lacking.insert(each.id);
       }
     }
     const auto judge = [&](const std::set<node_id>& some, machine& successor) {
