@@ -390,7 +390,8 @@ awaitable<void> basic_node<Env>::truncate(const claim& source, index_t shared) {
     co_await program_.give_up(shared);
   } else if (own.log.last_write.index > shared) {
     const std::string saved = co_await store_.save_records_after(shared);
-    const bool may_be_acknowledged = source.lossy_epoch() > own.log.last_write.epoch;
+    // Its last leader may have begun the epoch of a forced promotion too.
+    const bool may_be_acknowledged = source.lossy_epoch() > std::min(own.log.last_write.epoch, latest().lossy_epoch());
     program_.report({about::divergence, may_be_acknowledged,
                      "the leader lacks the records after " + std::to_string(shared) + "; they are saved in " + saved +
                          (may_be_acknowledged ? "" : ", and none of them was acknowledged")});
