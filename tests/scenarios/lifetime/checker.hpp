@@ -115,7 +115,7 @@ class checker {
       const auto rank = [](const applied_write& of) {
         return std::tuple(!of.is_excused, !of.is_orphan, of.by->number);
       };
-      const bool wins = rank(known) > rank(newest);
+      const bool wins = rank(known) > rank(newest) || (!known.is_excused && overrules(*known.by, *newest.by));
       // Only a client's write shows a new history. The losses of a forced successor are judged at its first one.
       if (!wins && !known.is_exposed && known.by->number < (*fork)->by->number && all_.may_be_lost(**fork))
         return known;
@@ -228,10 +228,17 @@ class checker {
     return *known;
   }
 
+  /// Whether the old leader has begun `later` by itself, without hearing of the forced promotion into that epoch.
+  static bool overrules(const reign& forced, const reign& later) {
+    return forced.is_forced && forced.era == later.era && forced.number < later.number && forced.term == later.term &&
+           later.promoted_in < forced.promoted_in;
+  }
+
   /// @param rival  the first write of the other history, if it has one.
   void judge_loss(applied_write& it, const applied_write* rival, const std::string& evidence) {
     if (it.is_excused) return;
-    const bool had_two_leaders = rival && rival->by->number < it.by->number && it.by->number < all_.reigns.size() &&
+    const bool had_two_leaders = rival && rival->by->number < it.by->number &&
+                                 (it.by->number < all_.reigns.size() || overrules(*rival->by, *it.by)) &&
                                  all_.may_have_rival(*rival->by);
     if (!had_two_leaders && !all_.may_be_lost(it))
       fail(evidence + "; no rule lets the group lose " + in_words(it.is) + " of n" + std::to_string(it.by->of) +
