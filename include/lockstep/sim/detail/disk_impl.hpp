@@ -72,6 +72,7 @@ LOCKSTEP_SIM_DECL std::vector<std::pair<std::string, durable_file>> disk::durabl
   std::vector<std::pair<std::string, durable_file>> files;
   const auto folder = state_->find_durable(directory).folder;
   if (!folder) return files;
+  files.reserve(folder->durable.size());
   for (const auto& [name, entry] : folder->durable) {
     if (entry.file) files.emplace_back(name, durable_file(entry.file));
   }
