@@ -25,6 +25,8 @@ class durable_state {
   /// A record that a snapshot has replaced counts.
   [[nodiscard]] bool has(const position& record) { return !log().must_hold(record); }
   [[nodiscard]] epoch_t last_epoch() { return log().last_durable().value_or(position()).epoch; }
+  /// The highest index that it may have.
+  [[nodiscard]] index_t reach() { return log().last_durable().value_or(position{0, ~index_t{0}, 0}).index; }
   [[nodiscard]] bool is_corrupt() { return !log().last_durable(); }
 
   /// @param of_election  the sequencer's elector keeps promises of its own.

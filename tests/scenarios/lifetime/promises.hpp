@@ -18,7 +18,7 @@ class promises {
       : in_(in), all_(all), known_(known), check_(check) {
     check.troubled_until = [this] {
       duration last{};
-      for (const machine& each : all_) last = std::max(last, each.troubled_until);
+      for (const node_id id : in_.member_ids) last = std::max(last, at(id).troubled_until);
       return last;
     };
     check.on_acknowledged = [this](applied_write& it) { require_stored(it, at(it.by->of)); };
@@ -26,6 +26,7 @@ class promises {
 
   duration strained_until{};  ///< a member may be slow to answer until then, without a fault
   duration healthy_at{};      ///< when the operator has last seen all members ready
+  bool has_changed_disk = false;
 
   // --- what the members do
 
@@ -167,6 +168,8 @@ class promises {
     file& its = files_[it.id];
     its.lost_promise = std::max({its.lost_promise, it.durable.promised().term, it.durable.promised(true).term});
     its.changed_at = in_.now();
+    its.lost_up_to = std::max(its.lost_up_to, it.durable.reach());
+    has_changed_disk = true;
     its.applied = nullptr;
     if (!it.is_up()) its.forgotten_reign = it.newest_reign;
     if (cannot_know) its.stored = nullptr;
@@ -212,6 +215,7 @@ class promises {
     std::uint64_t forgotten_reign = 0;  ///< it may lead that term a second time
     std::uint64_t led_in_life = 0;
     duration changed_at{};
+    index_t lost_up_to = 0;  ///< its earlier disks had no later record
     std::optional<bid> promotion;
     duration forced_until{};
     epoch_t checked_promotion = 0;
@@ -379,7 +383,8 @@ class promises {
         files_[each.id].stored = &it;
       } else if (is_member && is_whole(each) && !each.is_obscured()) {
         // It may have acknowledged the write just before its disk was changed.
-        if (files_[each.id].changed_at <= check_.asked_at(it.is)) lacking.insert(each.id);
+        const file& its = files_[each.id];
+        if (its.changed_at <= check_.asked_at(it.is) || its.lost_up_to < it.at.index) lacking.insert(each.id);
       }
     }
     const auto judge = [&](const std::set<node_id>& some, machine& successor) {

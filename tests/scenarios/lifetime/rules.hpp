@@ -183,7 +183,7 @@ inline void follow_with_other_rule(site& in) {
   const auto goes_by_options = [&in] {  // since it has lost its role, it has not stored that all members know rules
     machine* const leader = in.leader() ? &in.at(in.leader()->id) : nullptr;
     const auto role = leader ? leader->durable.role() : std::nullopt;
-    return role && role->has_older_members && !leader->claim().rule;
+    return in.made.has_changed_disk && role && role->has_older_members && !leader->claim().rule;
   };
   if (!in.run.in().run_until([&it] { return is_ready(it); }, 60s) && !goes_by_options())
     in.give_up("a follower's options keep it out");
