@@ -256,6 +256,30 @@ TEST_F(shipping_rules, a_leader_that_knows_of_a_conflict_ends_it_only_by_force_a
   EXPECT_THAT(promote(3, true), HasSubstr("node 1 has other writes after record " + std::to_string(shared)));
 }
 
+TEST_F(shipping_rules, log_time_reaches_an_emptied_successor_from_a_log_that_ends_with_an_unconfirmed_claim) {
+  options.min_followers = 2;
+  std::uint64_t newest = 0;
+  on_apply = [&newest](const raft::entry& next) { newest = next.time_ns; };
+  start_all();
+  write_at(1);
+  const std::uint64_t before = newest;
+  machine(3).pause();
+  ASSERT_TRUE(write_at(1).outcome_unknown);
+  machine(3).resume();
+  machine(3).crash();
+  const epoch_t epoch = log(2).last().epoch;
+  restart(1);
+  ASSERT_TRUE(comes_true([&] { return log(2).last().epoch > epoch; }));
+  machine(1).crash();
+  world.run_for(1min);
+  machine(1).storage = sim::disk();
+  for (const node_id id : {1U, 3U}) restart(id);
+  promote(1);
+  ASSERT_TRUE(comes_to_agree());
+  ASSERT_TRUE(write_at(1).ok());
+  EXPECT_GT(duration(newest - before), 1min);
+}
+
 TEST_F(shipping_rules, a_member_that_has_forgotten_its_promise_acknowledges_nothing_for_the_old_leader) {
   start_all();
   world.net().isolate(machine(1));

@@ -49,6 +49,13 @@ ordering<Env>::ordering(Env& env, member_options options, std::unique_ptr<replic
       parts_(env, options_, std::move(machine), node_.store().snapshots(), {options_.min_followers + 1, 1}),
       tasks_(env.get_executor()) {
   parts_.leads = [this] { return node_.leads(); };
+  parts_.last_command = [this] {
+    try {
+      return node_.store().last_write();
+    } catch (const std::runtime_error&) {  // the store reports that when it applies the record
+      return node_.log().last();
+    }
+  };
 }
 
 template <environment Env>

@@ -52,6 +52,8 @@ class member_parts final : replicated::detail::state_owner, fact_exchange<Env>::
   [[nodiscard]] kept_results& results() noexcept { return results_; }
   /// Tells a follower to let its leader hash first. Null: no member does.
   std::function<bool()> leads;
+  /// For a log that may end with other records than commands.
+  std::function<position()> last_command;
   /// Called when another member's facts have changed.
   std::function<void()> on_facts;
 
@@ -159,7 +161,7 @@ class member_parts final : replicated::detail::state_owner, fact_exchange<Env>::
   /// The last record that the clock has accounted for.
   [[nodiscard]] position followed() const {
     const position end = snapshots_.log().last();
-    return clock_.covers(end) ? end : at();
+    return clock_.covers(last_command && at() != end ? last_command() : end) ? end : at();
   }
   void take_clock_offers();
   void open_clock_file();
