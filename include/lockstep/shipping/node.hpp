@@ -294,6 +294,7 @@ class basic_node : detail::source_checks {
   awaitable<bool> hears_leader(time_point asked_at);
   awaitable<detail::replies> prepare(promotion& order);
   awaitable<detail::replies> collect_promises(const std::vector<summary>& members);
+  [[nodiscard]] std::string writes_left_with(succession::answers members, bool has_warned);
   awaitable<void> succeed(const std::vector<summary>& members, promotion& order);
   awaitable<void> fetch_up_to(position last);
   [[nodiscard]] std::string explain(const step& refused) const;
@@ -306,8 +307,10 @@ class basic_node : detail::source_checks {
   awaitable<void> promise(claim wanted);
   [[nodiscard]] bool was_promoted(const claim& leader) const;
   [[nodiscard]] bool has_founded_beside(const summary& stranger) const;
-  void note_other_writes(const summary& holder, const char* what);
-  [[nodiscard]] std::string other_writes() const;
+  void note_rival(const summary& holder);
+  [[nodiscard]] bool knows_rivals() const { return owns_latest() && !role_->rivals.empty(); }
+  [[nodiscard]] std::string other_writes(succession::answers except = {}) const;
+  [[nodiscard]] summary summary_for(const summary& other);
   void note_stranger(const summary& other);
   bool learn_address(const seat& of);
   bool note_meeting(summary& other);
@@ -383,13 +386,8 @@ class basic_node : detail::source_checks {
   std::vector<seat> expected_;  // the members that have answered its last survey
   time_point expected_until_{};
   gate draining_{env_.get_executor()};
-  std::uint64_t rounds_ = 1;                          // rises when all peers must be asked again
-  std::set<std::pair<epoch_t, std::string>> rivals_;  // that it has reported
-  struct {
-    claim own;           // this node's claim then
-    std::string holder;  // empty: none is known
-    std::string text;
-  } other_writes_;  // the last member with writes that this leader can never fetch
+  std::uint64_t rounds_ = 1;                            // rises when all peers must be asked again
+  std::set<std::pair<epoch_t, std::string>> reported_;  // the other leaders that it has logged
 
   // As a follower:
   bool supplies_ = false;  // from a promise until it follows

@@ -68,6 +68,8 @@ struct step {
 class succession {
  public:
   using answers = std::span<const summary>;
+  /// The members with which a leader has been in conflict, and their highest claims then.
+  using rivals = std::map<std::string, claim>;
 
   /// How epochs are numbered, and how the members are counted.
   struct options {
@@ -115,6 +117,13 @@ class succession {
 
   /// Whether two leaders of one epoch have both taken writes.
   [[nodiscard]] bool conflict(const summary& self, const summary& first, const summary& other) const;
+  /// Whether each of two members has writes that a client may have seen, and that the other lacks.
+  [[nodiscard]] static bool diverge(const summary& self, const summary& one, const summary& other);
+  /// Whether `one` has taken writes while its successor `other` was down. That is a conflict too, in which `other`
+  /// waits.
+  [[nodiscard]] bool has_gone_on(const summary& self, const summary& one, const summary& other) const;
+  /// Whether `other` is among those, and has not been promoted since.
+  [[nodiscard]] bool is_rival(const summary& other, const rivals& known) const;
   /// Whether `member`, which is `self` or among `others`, has led and lacks records that it had synced then.
   [[nodiscard]] static bool has_lost_own_records(const summary& self, answers others, const summary& member);
   /// Reports the summary of one other member to a node that leads or has led.
@@ -122,7 +131,7 @@ class succession {
   step met(const summary& self, const summary& other);
   /// Reports the answers to the survey that step::to::compare has asked for.
   /// @return lead, follow, fence, or refuse: it waits.
-  step compared(const summary& self, answers others);
+  step compared(const summary& self, answers others, const rivals& known = {});
 
   // --- a successor
 
@@ -158,15 +167,15 @@ class succession {
   }
   static bool have_rule(const summary& one, const summary& other) { return one.latest().rule || other.latest().rule; }
   static bool lacks(const summary& own, const summary& one, const summary& of, const position& record);
-  static bool diverge(const summary& own, const summary& one, const summary& other);
   static bool would_lose(const summary& own, const summary& one, const summary& to);
   static bool is_better(const summary& own, const summary& one, const summary& than);
+  [[nodiscard]] bool is_given_up(const summary& own, const summary& one, const summary& by) const;
   [[nodiscard]] bool is_disputed(const summary& own, const summary& one, const summary& other) const;
   [[nodiscard]] bool prevails(const summary& own, const summary& other) const;
   [[nodiscard]] bool knows_successor(const summary& own, const summary& other) const;
   [[nodiscard]] bool has_stepped_down_in_vain(const summary& own, const summary& other) const;
   [[nodiscard]] bool needs_new_epoch(const summary& own, const summary& other) const;
-  [[nodiscard]] step compare_with(const summary& own, const summary& other) const;
+  [[nodiscard]] step compare_with(const summary& own, const summary& other, const rivals& known) const;
 
   [[nodiscard]] const summary& best_of(const summary& own, answers others, bool forces) const;
   [[nodiscard]] step find_conflict(const summary& own, answers others) const;

@@ -19,7 +19,12 @@ enum class phase : std::uint8_t {
 };
 
 /// Whether promote() has made a leader since its process started, and whether another member took part.
-enum class mandate : std::uint8_t { none, alone, backed };
+enum class mandate : std::uint8_t {
+  none,
+  alone,
+  backed,
+  decided,  ///< a promotion has ended a conflict for its history, which has no later write; this outlasts a restart
+};
 
 /// What a node does with writes that its leader lacks. It always saves them.
 enum class lost_writes : std::uint8_t {
@@ -55,7 +60,7 @@ struct history {
 struct leadership {
   mandate by = mandate::none;
   bool owns_latest = false;  ///< the latest claim in its log is its own
-  bool is_serving = false;   ///< it has acknowledged a write since it began to lead, and takes more
+  bool is_serving = false;   ///< it has acknowledged a write and takes more, or knows the receiver as its rival
   bool is_stopping = false;
   position durable;
   index_t replicated = 0;  ///< the last record that any connected follower has

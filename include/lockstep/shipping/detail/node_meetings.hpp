@@ -24,6 +24,8 @@ summary basic_node<Env>::own_summary() {
   if (latest().database == 0 || latest().database == core_.promised().database) made.promised = core_.promised();
   made.leader = {core_.authority(),    owns_latest(), has_acknowledged_ && followers_.counting() >= min_followers(),
                  closing_.has_begun(), log().acked(), followers_.acknowledged_by(1)};
+  if (made.log.last_write.epoch < role_->decided_in && role_->decided_in <= latest().epoch)
+    made.leader.by = mandate::decided;
   made.has_leader = following_->is_connected();
   if (made.has_leader && source_) made.leader_instance = source_->instance;
   const bool has_ever_led = role_->is == last_role::deposed || !role_->led_as.empty();
@@ -67,7 +69,7 @@ awaitable<summary> basic_node<Env>::answer(question request, std::string seen_at
     if (other.is == phase::following) co_await comparison_within(options_.request_timeout / 4);
   }
   if (is_closed_) throw error(fault::unavailable, options_.name + " is stopping");
-  if (!own.leads() || !other.leads()) own = own_summary();  // two leaders decide by the same facts
+  if (!own.leads() || !other.leads()) own = summary_for(other);  // two leaders decide by the same facts
   own.has_forked = has_forked_from(other);
   co_return detail::answer_for(other, own);
 }
@@ -153,16 +155,30 @@ bool basic_node<Env>::has_founded_beside(const summary& stranger) const {
 
 // A promotion gives those writes up, and their holder may be down by then.
 template <environment Env>
-void basic_node<Env>::note_other_writes(const summary& holder, const char* what) {
-  if (owns_latest()) other_writes_ = {latest(), holder.name, holder.name + " has " + what};
+void basic_node<Env>::note_rival(const summary& holder) {
+  if (!owns_latest() || role_->rivals.size() >= detail::most_members) return;
+  role_->rivals[holder.name] = holder.highest();
 }
 
 template <environment Env>
-std::string basic_node<Env>::other_writes() const {
-  const claim& then = other_writes_.own;
-  const bool still_holds = owns_latest() && then.database == latest().database &&
-                           then.promoted_in() == latest().promoted_in() && !other_writes_.holder.empty();
-  return still_holds ? other_writes_.text : std::string();
+std::string basic_node<Env>::other_writes(succession::answers except) const {
+  std::string text;
+  if (!knows_rivals()) return text;
+  for (const auto& known : role_->rivals) {
+    const auto is_it = [&known](const summary& each) { return each.name == known.first; };
+    if (std::any_of(except.begin(), except.end(), is_it)) continue;
+    text += (text.empty() ? "" : ", ") + known.first;
+    text += known.second.database == latest().database ? " has other writes" : " has another database";
+  }
+  return text;
+}
+
+// A restart does not end a conflict: towards its rival, a leader still counts as one that has gone on.
+template <environment Env>
+summary basic_node<Env>::summary_for(const summary& other) {
+  summary own = own_summary();
+  if (knows_rivals() && core_.is_rival(other, role_->rivals)) own.leader.is_serving = true;
+  return own;
 }
 
 template <environment Env>
@@ -171,10 +187,10 @@ void basic_node<Env>::note_stranger(const summary& other) {
   const bool is_member = other.others.contains(options_.name) || peers_.by_name().contains(other.name);
   const bool is_second = has_founded_beside(other);
   const bool was_led_here = other.latest().leader == options_.name && other.rule != lost_writes::unwanted;
-  if (is_second || (was_led_here && !was_promoted(latest()))) note_other_writes(other, "another database");
+  if (is_second || (was_led_here && !was_promoted(latest()))) note_rival(other);
   if (!leads()) return;
   const bool stops = is(phase::leading) && !promotion_ && is_second;
-  if (stops || (other.leads() && is_member && rivals_.emplace(other.latest().database, other.name).second)) {
+  if (stops || (other.leads() && is_member && reported_.emplace(other.latest().database, other.name).second)) {
     program_.split_brain(other.name + (other.leads() ? " leads" : " has") + " another database" +
                          (stops ? ", so this node stops" : "") +
                          ". If a former leader has lost its disk, empty it again, and start it as a follower");
@@ -207,18 +223,18 @@ bool basic_node<Env>::note_meeting(summary& other) {
   take(next);
   const claim& theirs = other.highest();
   const bool is_overruled = !other.leads() && latest().lossy_epoch() > other.latest().epoch;  // it will truncate
-  const bool is_conflict = !is_overruled && core_.conflict(own, own, other);
-  if (is_conflict) note_other_writes(other, "other writes");
-  if (other.name == other_writes_.holder && own.log.has_writes_of(other.log) && !other.has_forked) other_writes_ = {};
+  const bool is_conflict = (!is_overruled && core_.conflict(own, own, other)) || core_.has_gone_on(own, own, other);
+  if (is_conflict) note_rival(other);
+  if (own.log.has_writes_of(other.log) && !other.has_forked) role_->rivals.erase(other.name);
   if (is(phase::leading) && (is_conflict || !succession::may_follow(other, latest()))) is_challenged_ = true;
-  if (is(phase::leading) && (other.leads() || is_conflict) && rivals_.emplace(theirs.epoch, theirs.leader).second) {
+  if (is(phase::leading) && (other.leads() || is_conflict) && reported_.emplace(theirs.epoch, theirs.leader).second) {
     program_.split_brain(is_conflict ? explain({step::to::refuse, obstacle::conflict, &other})
                                      : theirs.leader + " was still leading in epoch " + std::to_string(theirs.epoch) +
                                            ", and is fenced now");
   }
   const bool has_leader = is(phase::following) && other.leads();
   if (has_leader) hear_of_leader(other);
-  return is_new || has_leader || next.next == step::to::follow;
+  return is_new || is_conflict || has_leader || next.next == step::to::follow;
 }
 
 template <environment Env>
@@ -256,6 +272,7 @@ awaitable<void> basic_node<Env>::patrol() {
     }
     // Its followers cannot connect again, so an operator will take it for dead.
     is_unreachable_ = min_followers() == 0 && !peers_.addresses().empty() && !certificate_trouble(env_).empty();
+    if (!owns_latest()) role_->rivals.clear();
     review_rule();
     report_older_members();
     followers_.tell(state_.at().index);
@@ -400,6 +417,7 @@ awaitable<void> basic_node<Env>::truncate(const claim& source, index_t shared) {
     draw_directory();
     co_await role_.store();
   }
+  role_->decided_in = 0;
   co_await store_.truncate(shared);
 }
 
@@ -411,6 +429,7 @@ awaitable<void> basic_node<Env>::start_over() {
   co_await store_.settle();
   if (!is(phase::following)) co_return;
   role_->promised = role_->successor = {};
+  role_->decided_in = 0;
   core_ = succession(rules(), {}, false);
 }
 

@@ -270,7 +270,7 @@ awaitable<void> basic_node<Env>::close_parts() {
 template <environment Env>
 void basic_node<Env>::take(const step& next) {
   if (next.next == step::to::refuse) note_obstacle(explain(next));
-  if (next.why == obstacle::conflict) note_other_writes(*next.about, "other writes");
+  if (next.why == obstacle::conflict) note_rival(*next.about);
   const phase before = std::exchange(taken_, core_.is());
   if (is(before)) return;
   if (is(phase::following)) {
@@ -409,7 +409,7 @@ std::string basic_node<Env>::why_fenced() const {
   if (is(phase::waiting)) return obstacle_;
   if (!is(phase::following)) return "it begins a new epoch";
   const std::string& trouble = following_->trouble();
-  if (successor().epoch == 0 && !other_writes().empty()) return other_writes() + "; promote a node of the one to keep";
+  if (successor().epoch == 0 && knows_rivals()) return other_writes() + "; promote a node of the one to keep";
   if (successor().epoch == 0) return "it knows no leader; promote a node";
   return successor().leader + " leads since epoch " + std::to_string(successor().epoch) +
          (trouble.empty() ? "" : "; this node cannot follow: " + trouble);

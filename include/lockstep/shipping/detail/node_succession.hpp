@@ -16,7 +16,7 @@ awaitable<std::string> basic_node<Env>::promote_until(time_point deadline, bool 
     return store_.wait_for_change(deadline);
   };
   while ((promotion_ || is(phase::comparing)) && !closing_.has_begun()) co_await next_change();
-  if (is(phase::leading) && !forces && !is_challenged_ && other_writes().empty()) co_return own_origin().loss;
+  if (is(phase::leading) && !forces && !is_challenged_ && !knows_rivals()) co_return own_origin().loss;
   const auto mine = promotion_ =
       std::make_shared<promotion>();  // it outlasts its caller: a fenced leader needs its successor
   mine->forces = forces;
@@ -140,7 +140,7 @@ awaitable<void> basic_node<Env>::compare() {
   co_await note_own_loss(found.all);
   const summary own = own_summary();
   expect_members(found.all);
-  const step next = core_.compared(own, found.all);
+  const step next = core_.compared(own, found.all, role_->rivals);
   take(next);
   if (next.next != step::to::fence) co_return;
   promotion renewal;
@@ -160,8 +160,11 @@ awaitable<void> basic_node<Env>::carry_out(promotion& order) {
     const detail::replies found = co_await prepare(order);
     summary own = own_summary();
     // A leader of which this node has only heard may have writes too, and its epoch is taken.
-    if (successor().database == latest().database && successor().epoch > own.highest().epoch)
-      own.promised = successor();
+    const auto pass = [&](const claim& taken) {
+      if (taken.database == latest().database && taken.epoch > own.highest().epoch) own.promised = taken;
+    };
+    pass(successor());
+    for (const auto& [name, its] : role_->rivals) pass(its);
     require(core_.surveyed(own, found.all, order.forces));
     take({});
     co_await succeed(found.all, order);
@@ -293,13 +296,30 @@ awaitable<detail::replies> basic_node<Env>::collect_promises(const std::vector<s
   co_return got;
 }
 
+// The promotion that has begun this log's last write has reported the loss of earlier histories already.
+template <environment Env>
+std::string basic_node<Env>::writes_left_with(succession::answers members, bool has_warned) {
+  const summary own = own_summary();
+  std::string text;
+  for (const summary& each : members) {
+    if (each.rule == lost_writes::unwanted && !core_.conflict(own, own, each)) continue;
+    if (!succession::diverge(own, own, each) || (!has_warned && each.latest().epoch < own.log.last_write.epoch))
+      continue;
+    const std::optional<index_t> shared = leaders().last_shared(each.log.leaders);
+    text += "; " + each.name + " has other writes";
+    text += shared && !each.has_forked ? " after record " + std::to_string(*shared) : ", also before that";
+  }
+  return text;
+}
+
 template <environment Env>
 awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, promotion& order) {
   const bool is_copy = is_detached();
   const std::optional<claim> led = owns_latest() ? std::optional(latest()) : std::nullopt;
   const std::string answered = own_origin().loss;  // a fetch may truncate that claim
-  const auto is_holder = [this](const summary& each) { return each.name == other_writes_.holder; };
-  const std::string given_up = std::any_of(members.begin(), members.end(), is_holder) ? "" : other_writes();
+  const std::string given_up = other_writes(members);
+  std::vector<summary> logs = members;
+  logs.push_back(own_summary());
   detail::replies promised = co_await collect_promises(members);
   for (;;) {
     const summary own = own_summary();
@@ -338,20 +358,16 @@ awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, pr
     for (const summary& each : members) peers_.learn(each.name, each.address);
   }
   if (!given_up.empty()) order.loss += (order.loss.empty() ? "" : "; ") + given_up + ", which this node gives up";
-  if (!order.loss.empty()) {
-    order.loss = with_last_write(order.loss);
-    const summary own = own_summary();
-    for (const summary& each : members) {
-      if (!core_.conflict(own, own, each)) continue;
-      const std::optional<index_t> shared = leaders().last_shared(each.log.leaders);
-      order.loss += "; " + each.name + " has other writes";
-      order.loss += shared && !each.has_forked ? " after record " + std::to_string(*shared) : ", also before that";
-    }
-  }
+  const std::string left = writes_left_with(logs, !order.loss.empty());
+  if (order.loss.empty() && !left.empty()) order.loss = "the members have two histories";
+  if (!order.loss.empty()) order.loss = with_last_write(order.loss) + left;
+  const bool is_ordered = &order == promotion_.get();
+  if (is_ordered) role_->rivals.clear();
+  if (is_ordered && (!given_up.empty() || (order.forces && !left.empty()))) role_->decided_in = core_.bid().epoch;
   origin from = core_.origin_of_bid();
   // Until another node has led, the answer of this one's last promotion holds. Only an operator's order adds to it.
   from.loss = order.loss;
-  if (led && (order.loss.empty() || &order != promotion_.get())) {
+  if (led && (order.loss.empty() || !is_ordered)) {
     if (owns_latest()) from.loss = own_origin().loss;
     if (!owns_latest() && !latest().outranks(*led)) from.loss = answered;
   }

@@ -31,6 +31,10 @@ struct role {
   bool has_older_members = false;  ///< see summary_details
   std::uint64_t proposed = 0;      ///< the min_followers of its last start
   origin from{};                   ///< of its last promotion, for a claim without a rule
+
+  /// The members whose writes this leader can never fetch, and their highest claims. A promotion gives them up.
+  std::map<std::string, claim> rivals{};
+  epoch_t decided_in = 0;  ///< the epoch of its last promotion that has done so
 };
 
 /// @param last  the end of the node's log.

@@ -43,9 +43,9 @@ inline bool succession::lacks(const summary& own, const summary& one, const summ
   return has_forked || !one.log.has(record, of.log);
 }
 
-inline bool succession::diverge(const summary& own, const summary& one, const summary& other) {
+inline bool succession::diverge(const summary& self, const summary& one, const summary& other) {
   const bool are_merged = one.rule == lost_writes::merged && other.rule == lost_writes::merged;
-  return !are_merged && lacks(own, one, other, other.kept()) && lacks(own, other, one, one.kept());
+  return !are_merged && lacks(self, one, other, other.kept()) && lacks(self, other, one, one.kept());
 }
 
 // Whether `one` has writes that a client may have seen, and that `to` neither has nor has replaced with a warning.
@@ -65,17 +65,35 @@ inline bool succession::is_better(const summary& own, const summary& one, const 
   return rank(one) > rank(than);
 }
 
+// Logs are ranked by their writes, so until its next one only `by` knows that the operator has chosen its history.
+inline bool succession::is_given_up(const summary& own, const summary& one, const summary& by) const {
+  return by.leader.by == mandate::decided && is_later(by, one) && diverge(own, one, by);
+}
+
 inline bool succession::conflict(const summary& self, const summary& first, const summary& other) const {
   const bool is_undecided = have_rule(first, other)
                                 ? would_lose(self, first, other) && would_lose(self, other, first)
                                 : reign(first.log.last_write.epoch) == reign(other.log.last_write.epoch);
-  return is_undecided && diverge(self, first, other);
+  return is_undecided && diverge(self, first, other) && !is_given_up(self, first, other) &&
+         !is_given_up(self, other, first);
 }
 
-// Also: one of them has returned with a later epoch, and waits because the other has gone on.
+inline bool succession::has_gone_on(const summary& self, const summary& one, const summary& other) const {
+  return one.leader.is_serving && other.is_returning() && is_later(other, one) && diverge(self, one, other) &&
+         (!is_better(self, one, other) || is_given_up(self, one, other));
+}
+
+inline bool succession::is_rival(const summary& other, const rivals& known) const {
+  const auto found = known.find(other.name);
+  return found != known.end() && reign(other.latest().promoted_in()) <= reign(found->second.epoch);
+}
+
+// Also: one of them waits because the other has gone on, or has started again since then.
 inline bool succession::is_disputed(const summary& own, const summary& one, const summary& other) const {
-  const bool one_waits = (one.is == phase::waiting && other.leads()) || (other.is == phase::waiting && one.leads());
-  return conflict(own, one, other) || (one_waits && diverge(own, one, other));
+  const auto waits = [](const summary& it, const summary& rival) {
+    return (it.is == phase::waiting && rival.leads()) || (it.is_returning() && it.leader.is_serving);
+  };
+  return conflict(own, one, other) || ((waits(one, other) || waits(other, one)) && diverge(own, one, other));
 }
 
 // --- a node that leads, or has led
@@ -144,7 +162,7 @@ inline step succession::met(const summary& self, const summary& other) {
   return !other.leads() && needs_new_epoch(self, other) ? enter({to::compare}) : step();
 }
 
-inline step succession::compare_with(const summary& own, const summary& other) const {
+inline step succession::compare_with(const summary& own, const summary& other, const rivals& known) const {
   using to = step::to;
   const step follow{to::follow, {}, &other}, dispute{to::refuse, obstacle::conflict, &other};
   if (other.name == own.name && options_.promotion_step == 1) return {to::refuse, obstacle::other_leader, &other};
@@ -152,17 +170,20 @@ inline step succession::compare_with(const summary& own, const summary& other) c
     return promised_.leader == other.name ? follow : step{to::refuse, obstacle::other_candidate, &other};
   }
   if (other.is == phase::following && other.rule == lost_writes::unwanted) return {to::lead};
+  if (other.is != phase::following && is_rival(other, known) && is_later(other, own) && diverge(own, own, other))
+    return other.leads() ? dispute : step{to::lead};
+  if (has_gone_on(own, other, own)) return dispute;
   if (other.is == phase::following ? knows_successor(own, other) : is_later(other, own)) return follow;
   if (conflict(own, own, other) && (other.is != phase::following || other.rule == lost_writes::kept)) return dispute;
   if (other.leads()) {
-    if (!is_later(own, other) || is_better(own, other, own)) return follow;
-    return other.leader.is_serving && diverge(own, own, other) ? dispute : step{to::fence};
+    const bool has_more = is_better(own, other, own) && !is_given_up(own, other, own);
+    return !is_later(own, other) || has_more ? follow : step{to::fence};
   }
   if (other.is_returning() && other.latest().outranks(own.latest())) return follow;  // it will fetch what it lacks
   return {needs_new_epoch(own, other) ? to::fence : to::lead};
 }
 
-inline step succession::compared(const summary& self, answers others) {
+inline step succession::compared(const summary& self, answers others, const rivals& known) {
   using to = step::to;
   if (phase_ != phase::comparing && phase_ != phase::waiting) return {};
   const bool has_epoch = self.leader.owns_latest && self.promised.epoch <= self.latest().epoch;
@@ -172,9 +193,11 @@ inline step succession::compared(const summary& self, answers others) {
       has_epoch && (!rule || rule->now.min_followers == 0 || rule->now.has(self.details->directory));
   step result{keeps_epoch ? to::lead : to::fence};
   for (const summary& each : others) {
-    const step found = compare_with(self, each);
+    const step found = compare_with(self, each, known);
     if (found.next == to::follow) return enter(found);
-    if (found.next != to::lead && result.next != to::refuse) result = found;
+    // The order of the answers must not change the reason that is logged.
+    const bool is_first = result.next != to::refuse || (found.next == to::refuse && each.name < result.about->name);
+    if (found.next != to::lead && is_first) result = found;
   }
   if (result.next != to::fence) return enter(result);
   const auto has_promise = [this](const summary& each) { return each.name == promised_.leader; };
@@ -317,7 +340,10 @@ inline step succession::fenced(const summary& self, answers others) {
   const summary* best = &self;
   for (const summary& each : others) {
     const auto is_overruled = [&](const summary& then) {
-      return forces_ && then.address == each.address && is_disputed(surveyed_.back(), surveyed_.back(), then);
+      const summary& own = surveyed_.back();
+      const auto gives_it_up = [&](const summary& by) { return is_given_up(own, then, by); };
+      return then.address == each.address &&
+             ((forces_ && is_disputed(own, own, then)) || std::any_of(surveyed_.begin(), surveyed_.end(), gives_it_up));
     };
     if (!each.promised.is(bid_) || std::any_of(surveyed_.begin(), surveyed_.end(), is_overruled)) continue;
     if (is_better(self, each, *best)) best = &each;
