@@ -530,7 +530,7 @@ class Failovers(Test):
         old.start()
         until(lambda: old.http("PUT", "/collections/order/of-old", "{}").status == 200)
         new.start()
-        old.complains("two histories")
+        until(lambda: "two histories" in old.log.read_text())
         new.kill()
         old.stop()
         first = promote(old.start())
