@@ -15,26 +15,31 @@ struct shipping_conflict : shipping_member {
     ASSERT_TRUE(comes_true([&] { return at(id) != nullptr; })) << machine(id).failure_text();
   }
 
-  /// Member `id` ends with 1 + `id` writes. The first leader goes on while its successors are down, and they return.
-  void diverge(node_id members) {
-    if (members == 2) options.members.erase(3);
-    for (node_id id = 1; id <= members; ++id) start(id);
+  /// The first leader goes on while its successors are down, and they return. Leader `id` ends with 1 + `id` writes.
+  /// @param followed  by member 3, if that one is no leader; 0: by neither.
+  void diverge(node_id leaders, node_id followed) {
+    for (const auto& [id, where] : options.members) start(id);
     ASSERT_TRUE(comes_true([this] { return is_ready(1) && is_ready(2); }));
     write_at(1);
     world.run_for(3s);
-    for (node_id id = 1; id <= members; ++id) machine(id).crash();
-    for (node_id id = members; id != 0; --id) {
+    for (node_id id = 1; id <= 3; ++id) machine(id).crash();
+    for (node_id id = leaders; id != 0; --id) {
       restart(id);
       if (id != 1) {
         ASSERT_THAT(promote(id), HasSubstr("did not answer"));
       }
       ASSERT_TRUE(comes_true([&] { return is_ready(id); }));
       write_at(id, static_cast<int>(id));
+      if (id == followed) {
+        restart(3);
+        ASSERT_TRUE(comes_true([&] { return writes_at(3) == writes_at(id); }));
+        machine(3).crash();
+      }
       if (id != 1) machine(id).crash();
     }
-    for (node_id id = 2; id <= members; ++id) restart(id);
+    restart(2);
     ASSERT_TRUE(comes_to_say(2, "two histories"));
-    world.run_for(3s);
+    start_the_rest();
   }
 
   /// Stops some members, and starts some, in any order.
@@ -58,32 +63,54 @@ struct random_conflict : shipping_conflict, testing::WithParamInterface<unsigned
 
 TEST_P(random_conflict, outlasts_restarts_and_so_does_the_promotion_that_ends_it) {
   std::mt19937 random(GetParam());
-  const node_id members = 2 + random() % 2, kept = 1 + random() % members;
-  ASSERT_NO_FATAL_FAILURE(diverge(members));
+  const node_id members = random() % 4 == 0 ? 2 : 3, leaders = random() % 4 == 0 ? members : 2;
+  if (members == 2) options.members.erase(3);
+  ASSERT_NO_FATAL_FAILURE(diverge(leaders, leaders == members ? 0 : random() % 3));
   shuffle(random);
   start_the_rest();
-  for (node_id id = 1; id <= members; ++id) ASSERT_EQ(writes_at(id), 1 + id) << events(id);
+  for (node_id id = 1; id <= leaders; ++id) ASSERT_EQ(writes_at(id), 1 + id) << events(id);
 
+  node_id chosen = 1 + random() % members;
+  if (writes_at(chosen) == 1) chosen = 1;  // it is on neither side
+  const std::size_t kept = writes_at(chosen);
   for (node_id id = 1; id <= members; ++id) {
-    if (id != kept && random() % 2 == 0) machine(id).crash();
+    if (id != chosen && random() % 2 == 0) machine(id).crash();
   }
-  if (random() % 2 == 0) restart(kept);
-  const std::string answer = promote(kept, true);
-  for (node_id id = 1; id <= members; ++id) {
-    EXPECT_EQ(answer.find("node " + std::to_string(id) + " has other writes") != std::string::npos, id != kept)
-        << answer;
+  if (random() % 2 == 0) restart(chosen);
+  const std::string answer = promote(chosen, true);
+  for (node_id id = 1; id <= leaders; ++id) {
+    const bool is_named = answer.find("node " + std::to_string(id) + " has other writes") != std::string::npos;
+    const bool was_named = id == 1 && chosen > leaders && kept != 2;  // by the promotion of the leader that it follows
+    EXPECT_TRUE(is_named == (1 + id != kept) || was_named) << answer;
   }
 
   shuffle(random);
   start_the_rest();
   for (node_id id = 1; id <= members; ++id) {
-    EXPECT_EQ(writes_at(id), 1 + kept) << events(id);
+    EXPECT_EQ(writes_at(id), kept) << events(id);
     EXPECT_TRUE(is_ready(id)) << events(id);
   }
-  EXPECT_EQ(promote(kept), answer);
+  EXPECT_EQ(promote(chosen), answer);
 }
 
 INSTANTIATE_TEST_SUITE_P(seeds, random_conflict, testing::Range(1U, 61U));
+
+TEST_F(shipping_conflict, a_follower_of_one_side_needs_force_while_the_other_side_runs) {
+  ASSERT_NO_FATAL_FAILURE(diverge(2, 1));
+  machine(1).crash();
+  world.run_for(10s);
+  EXPECT_THAT(promote(3), HasSubstr("was not promoted"));
+  EXPECT_EQ(writes_at(3), 2U);
+}
+
+TEST_F(shipping_conflict, a_handover_ends_it_while_the_other_side_is_down) {
+  ASSERT_NO_FATAL_FAILURE(diverge(2, 1));
+  machine(2).crash();
+  EXPECT_THAT(promote(3), HasSubstr("node 2 has other writes"));
+  restart(3);
+  start_the_rest();
+  for (const node_id id : {1U, 2U, 3U}) EXPECT_EQ(writes_at(id), 2U) << events(id);
+}
 
 }  // namespace
 }  // namespace lockstep::scenarios::state_group

@@ -308,9 +308,12 @@ class basic_node : detail::source_checks {
   [[nodiscard]] bool was_promoted(const claim& leader) const;
   [[nodiscard]] bool has_founded_beside(const summary& stranger) const;
   void note_rival(const summary& holder);
-  [[nodiscard]] bool knows_rivals() const { return owns_latest() && !role_->rivals.empty(); }
+  [[nodiscard]] bool knows_rivals() const { return !role_->rivals.empty(); }
   [[nodiscard]] std::string other_writes(succession::answers except = {}) const;
+  void adopt(const summary& leader);
   [[nodiscard]] summary summary_for(const summary& other);
+  [[nodiscard]] summary with_rival(summary own) const;
+  void complete(summary& other);
   void note_stranger(const summary& other);
   bool learn_address(const seat& of);
   bool note_meeting(summary& other);

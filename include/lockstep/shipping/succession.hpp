@@ -68,7 +68,7 @@ struct step {
 class succession {
  public:
   using answers = std::span<const summary>;
-  /// The members with which a leader has been in conflict, and their highest claims then.
+  /// The members with which a leader has been in conflict, and their latest claims then.
   using rivals = std::map<std::string, claim>;
 
   /// How epochs are numbered, and how the members are counted.
@@ -122,7 +122,7 @@ class succession {
   /// Whether `one` has taken writes while its successor `other` was down. That is a conflict too, in which `other`
   /// waits.
   [[nodiscard]] bool has_gone_on(const summary& self, const summary& one, const summary& other) const;
-  /// Whether `other` is among those, and has not been promoted since.
+  /// Whether `other` is among those or has followed one of them, and has no claim of a later promotion.
   [[nodiscard]] bool is_rival(const summary& other, const rivals& known) const;
   /// Whether `member`, which is `self` or among `others`, has led and lacks records that it had synced then.
   [[nodiscard]] static bool has_lost_own_records(const summary& self, answers others, const summary& member);
@@ -171,6 +171,7 @@ class succession {
   static bool is_better(const summary& own, const summary& one, const summary& than);
   [[nodiscard]] bool is_given_up(const summary& own, const summary& one, const summary& by) const;
   [[nodiscard]] bool is_disputed(const summary& own, const summary& one, const summary& other) const;
+  [[nodiscard]] bool waits_for(const summary& own, const summary& other) const;
   [[nodiscard]] bool prevails(const summary& own, const summary& other) const;
   [[nodiscard]] bool knows_successor(const summary& own, const summary& other) const;
   [[nodiscard]] bool has_stepped_down_in_vain(const summary& own, const summary& other) const;

@@ -60,7 +60,8 @@ struct history {
 struct leadership {
   mandate by = mandate::none;
   bool owns_latest = false;  ///< the latest claim in its log is its own
-  bool is_serving = false;   ///< it has acknowledged a write and takes more, or knows the receiver as its rival
+  /// It leads, has acknowledged a write since it began to, and takes more. Or it is in conflict with the receiver.
+  bool is_serving = false;
   bool is_stopping = false;
   position durable;
   index_t replicated = 0;  ///< the last record that any connected follower has
@@ -93,7 +94,9 @@ struct summary {
   history log;
   /// It and the receiver have different writes where their epochs agree, so a leader has lost records.
   bool has_forked = false;
-  claim promised;  ///< it follows no leader of an earlier epoch, and no other one of this epoch
+  /// It follows no leader of an earlier epoch, and no other one of this epoch. A node that leads has no open promise,
+  /// and names here a later leader with which it is in conflict.
+  claim promised;
   leadership leader;
   bool has_leader = false;
   std::uint64_t leader_instance = 0;  ///< if it has one

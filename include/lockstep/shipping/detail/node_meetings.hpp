@@ -22,7 +22,8 @@ summary basic_node<Env>::own_summary() {
   made.log = store_.summarize();
   made.log.is_filled = detail::condition_of(*role_, made.log.last).may(replicated::detail::right::count);
   if (latest().database == 0 || latest().database == core_.promised().database) made.promised = core_.promised();
-  made.leader = {core_.authority(),    owns_latest(), has_acknowledged_ && followers_.counting() >= min_followers(),
+  const bool is_serving = is(phase::leading) && has_acknowledged_ && followers_.counting() >= min_followers();
+  made.leader = {core_.authority(),    owns_latest(), is_serving,
                  closing_.has_begun(), log().acked(), followers_.acknowledged_by(1)};
   if (made.log.last_write.epoch < role_->decided_in && role_->decided_in <= latest().epoch)
     made.leader.by = mandate::decided;
@@ -49,6 +50,13 @@ bool basic_node<Env>::has_forked_from(const summary& other) {
          store_.known_position(theirs.index).value_or(theirs) != theirs;
 }
 
+// Adds what only this node knows of the two.
+template <environment Env>
+void basic_node<Env>::complete(summary& other) {
+  other.has_forked = other.has_forked || has_forked_from(other);
+  if (!other.leads() && core_.is_rival(other, role_->rivals)) other.leader.is_serving = true;
+}
+
 // --- answering
 
 template <environment Env>
@@ -69,7 +77,7 @@ awaitable<summary> basic_node<Env>::answer(question request, std::string seen_at
     if (other.is == phase::following) co_await comparison_within(options_.request_timeout / 4);
   }
   if (is_closed_) throw error(fault::unavailable, options_.name + " is stopping");
-  if (!own.leads() || !other.leads()) own = summary_for(other);  // two leaders decide by the same facts
+  if (!own.leads() || !other.leads()) own = with_rival(summary_for(other));  // two leaders decide by the same facts
   own.has_forked = has_forked_from(other);
   co_return detail::answer_for(other, own);
 }
@@ -157,13 +165,12 @@ bool basic_node<Env>::has_founded_beside(const summary& stranger) const {
 template <environment Env>
 void basic_node<Env>::note_rival(const summary& holder) {
   if (!owns_latest() || role_->rivals.size() >= detail::most_members) return;
-  role_->rivals[holder.name] = holder.highest();
+  if (role_->rivals.insert_or_assign(holder.name, holder.latest()).second) ask_all_again();
 }
 
 template <environment Env>
 std::string basic_node<Env>::other_writes(succession::answers except) const {
   std::string text;
-  if (!knows_rivals()) return text;
   for (const auto& known : role_->rivals) {
     const auto is_it = [&known](const summary& each) { return each.name == known.first; };
     if (std::any_of(except.begin(), except.end(), is_it)) continue;
@@ -177,8 +184,24 @@ std::string basic_node<Env>::other_writes(succession::answers except) const {
 template <environment Env>
 summary basic_node<Env>::summary_for(const summary& other) {
   summary own = own_summary();
-  if (knows_rivals() && core_.is_rival(other, role_->rivals)) own.leader.is_serving = true;
+  if (!is(phase::following) && core_.is_rival(other, role_->rivals)) own.leader.is_serving = true;
   return own;
+}
+
+// A follower may be promoted next, and must then pass that epoch and name its leader.
+template <environment Env>
+summary basic_node<Env>::with_rival(summary own) const {
+  for (const auto& [name, its] : role_->rivals) {
+    if (own.leads() && its.database == latest().database && its.epoch > own.highest().epoch) own.promised = its;
+  }
+  return own;
+}
+
+template <environment Env>
+void basic_node<Env>::adopt(const summary& leader) {
+  peers_.adopt(leader);
+  role_->rivals.clear();
+  if (leader.promised.epoch > leader.latest().epoch) role_->rivals[leader.promised.leader] = leader.promised;
 }
 
 template <environment Env>
@@ -213,7 +236,7 @@ bool basic_node<Env>::learn_address(const seat& of) {
 // @return whether the role's file has changed.
 template <environment Env>
 bool basic_node<Env>::note_meeting(summary& other) {
-  other.has_forked = other.has_forked || has_forked_from(other);
+  complete(other);
   const summary own = own_summary();
   const seat its = followers_.seat_for(other.name, other.address, other.details ? other.details->directory : 0);
   const bool is_new = own.leads() && !other.is_legacy() && learn_address(its);
@@ -221,11 +244,11 @@ bool basic_node<Env>::note_meeting(summary& other) {
   if (is_new) ask_all_again();
   const step next = was_leader_ ? core_.met(own, other) : step();
   take(next);
-  const claim& theirs = other.highest();
+  const claim& theirs = other.leads() ? other.latest() : other.highest();
   const bool is_overruled = !other.leads() && latest().lossy_epoch() > other.latest().epoch;  // it will truncate
   const bool is_conflict = (!is_overruled && core_.conflict(own, own, other)) || core_.has_gone_on(own, own, other);
   if (is_conflict) note_rival(other);
-  if (own.log.has_writes_of(other.log) && !other.has_forked) role_->rivals.erase(other.name);
+  if (own.log.has_writes_of(other.log) && !other.has_forked && role_->rivals.erase(other.name) != 0) ask_all_again();
   if (is(phase::leading) && (is_conflict || !succession::may_follow(other, latest()))) is_challenged_ = true;
   if (is(phase::leading) && (other.leads() || is_conflict) && reported_.emplace(theirs.epoch, theirs.leader).second) {
     program_.split_brain(is_conflict ? explain({step::to::refuse, obstacle::conflict, &other})
@@ -240,7 +263,7 @@ bool basic_node<Env>::note_meeting(summary& other) {
 template <environment Env>
 void basic_node<Env>::hear_of_leader(const summary& leader) {
   if (following_->is_connected()) {
-    if (!leader.is_legacy() && leader.instance == tried_.first) peers_.adopt(leader);
+    if (!leader.is_legacy() && leader.instance == tried_.first) adopt(leader);
     return;
   }
   const std::pair now(leader.instance, leader.latest().epoch);
@@ -272,7 +295,6 @@ awaitable<void> basic_node<Env>::patrol() {
     }
     // Its followers cannot connect again, so an operator will take it for dead.
     is_unreachable_ = min_followers() == 0 && !peers_.addresses().empty() && !certificate_trouble(env_).empty();
-    if (!owns_latest()) role_->rivals.clear();
     review_rule();
     report_older_members();
     followers_.tell(state_.at().index);
@@ -287,7 +309,7 @@ awaitable<void> basic_node<Env>::patrol() {
 template <environment Env>
 awaitable<void> basic_node<Env>::visit(std::string where) {
   for (std::uint64_t round = 0; is(phase::leading) && std::exchange(round, rounds_) != rounds_;) {
-    const question asked{own_summary(), {}};
+    const question asked{with_rival(own_summary()), {}};
     std::optional<summary> theirs;
     try {
       theirs = co_await peers_.ask(where, asked);
@@ -354,7 +376,7 @@ awaitable<std::optional<detail::identity>> basic_node<Env>::accept(const lineage
     role_->successor.address = is_first ? where.to_string() : std::string();
     if (is_known) {
       tried_ = {source_->instance, theirs.latest.epoch};
-      peers_.adopt(*source_);
+      adopt(*source_);
     }
     if (!theirs.latest.rule) adopt_options_of_source();
   }
@@ -429,6 +451,7 @@ awaitable<void> basic_node<Env>::start_over() {
   co_await store_.settle();
   if (!is(phase::following)) co_return;
   role_->promised = role_->successor = {};
+  role_->rivals.clear();
   role_->decided_in = 0;
   core_ = succession(rules(), {}, false);
 }

@@ -110,7 +110,7 @@ awaitable<detail::replies> basic_node<Env>::survey(bool doubts_own_log) {
   for (const summary& each : got.all) add_seats_of(each.latest(), more);
   for (const std::string& where : known) more.erase(where);
   if (!more.empty()) co_await peers_.ask_all(more, asked, is_enough, got);
-  for (summary& each : got.all) each.has_forked = each.has_forked || has_forked_from(each);
+  for (summary& each : got.all) complete(each);
   co_return got;
 }
 

@@ -32,7 +32,7 @@ struct role {
   std::uint64_t proposed = 0;      ///< the min_followers of its last start
   origin from{};                   ///< of its last promotion, for a claim without a rule
 
-  /// The members whose writes this leader can never fetch, and their highest claims. A promotion gives them up.
+  /// The members whose writes this node or its leader can never fetch, and their claims. A promotion gives them up.
   std::map<std::string, claim> rivals{};
   epoch_t decided_in = 0;  ///< the epoch of its last promotion that has done so
 };

@@ -84,19 +84,29 @@ inline bool succession::has_gone_on(const summary& self, const summary& one, con
 }
 
 inline bool succession::is_rival(const summary& other, const rivals& known) const {
-  const auto found = known.find(other.name);
-  return found != known.end() && reign(other.latest().promoted_in()) <= reign(found->second.epoch);
+  const claim& its = other.latest();
+  return std::any_of(known.begin(), known.end(), [&](const auto& each) {
+    const auto& [name, then] = each;
+    return (name == other.name || then.leader == its.leader) && then.database == its.database &&
+           reign(its.promoted_in()) <= reign(then.epoch);
+  });
 }
 
-// Also: one of them waits because the other has gone on, or has started again since then.
+// Also: one of them waits because the other has gone on, or they are known to be on two sides of such a conflict.
 inline bool succession::is_disputed(const summary& own, const summary& one, const summary& other) const {
   const auto waits = [](const summary& it, const summary& rival) {
-    return (it.is == phase::waiting && rival.leads()) || (it.is_returning() && it.leader.is_serving);
+    return (it.is == phase::waiting && rival.leads()) || (!it.leads() && it.leader.is_serving);
   };
   return conflict(own, one, other) || ((waits(one, other) || waits(other, one)) && diverge(own, one, other));
 }
 
 // --- a node that leads, or has led
+
+// `other` is on the later side of a conflict, so it is no news of a successor.
+inline bool succession::waits_for(const summary& own, const summary& other) const {
+  return !other.leads() && other.leader.is_serving && is_later(other, own) &&
+         (!other.leader.owns_latest || diverge(own, own, other));
+}
 
 // Of two leaders the later one prevails. One that has taken no write does so only on an operator's word.
 inline bool succession::prevails(const summary& own, const summary& other) const {
@@ -151,7 +161,7 @@ inline step succession::met(const summary& self, const summary& other) {
   }
   if (other.is_returning() || other.is_candidate()) return {};  // that node decides
   if (phase_ == phase::following) return has_stepped_down_in_vain(self, other) ? enter({to::compare}) : step();
-  if (phase_ != phase::leading) return {};
+  if (phase_ != phase::leading || waits_for(self, other)) return {};
   const claim& its = other.latest();
   const bool has_lost_records = (other.has_forked && other.log.last_write.epoch == self.latest().epoch) ||
                                 (its.rule && its.leader == self.name && its.epoch >= self.latest().promoted_in());
@@ -170,8 +180,8 @@ inline step succession::compare_with(const summary& own, const summary& other, c
     return promised_.leader == other.name ? follow : step{to::refuse, obstacle::other_candidate, &other};
   }
   if (other.is == phase::following && other.rule == lost_writes::unwanted) return {to::lead};
-  if (other.is != phase::following && is_rival(other, known) && is_later(other, own) && diverge(own, own, other))
-    return other.leads() ? dispute : step{to::lead};
+  if (waits_for(own, other)) return {to::lead};
+  if (other.leads() && is_rival(other, known) && is_later(other, own) && diverge(own, own, other)) return dispute;
   if (has_gone_on(own, other, own)) return dispute;
   if (other.is == phase::following ? knows_successor(own, other) : is_later(other, own)) return follow;
   if (conflict(own, own, other) && (other.is != phase::following || other.rule == lost_writes::kept)) return dispute;
