@@ -159,6 +159,11 @@ settings draw_settings(sim::simulation& of, engine kind) {
   if (random.chance(0.3)) drawn.member.kept_changes = 2048;
   node.core.heartbeat_interval = 250ms;
   if (random.chance(0.2)) drawn.snapshot_time = up_to(random, 1500ms);
+  // Each record is then a file, and the checker lists them all at each commit.
+  if (kind == engine::shipping && node.log.segment_bytes <= log_format::segment_header_bytes) {
+    node.snapshot_after_bytes = std::min<std::uint64_t>(node.snapshot_after_bytes, 64'000);
+    node.keep_log_bytes = std::min<std::uint64_t>(node.keep_log_bytes, 64'000);
+  }
   drawn.snapshots.snapshot_after_bytes = node.snapshot_after_bytes;
   drawn.snapshots.keep_log_bytes = std::max<std::uint64_t>(node.keep_log_bytes, 1);
   drawn.snapshots.piece_bytes = std::size_t{256} << random.below(8);
