@@ -80,8 +80,7 @@ TEST_P(random_conflict, outlasts_restarts_and_so_does_the_promotion_that_ends_it
   const std::string answer = promote(chosen, true);
   for (node_id id = 1; id <= leaders; ++id) {
     const bool is_named = answer.find("node " + std::to_string(id) + " has other writes") != std::string::npos;
-    const bool was_named = id == 1 && chosen > leaders && kept != 2;  // by the promotion of the leader that it follows
-    EXPECT_TRUE(is_named == (1 + id != kept) || was_named) << answer;
+    EXPECT_EQ(is_named, 1 + id != kept) << answer;
   }
 
   shuffle(random);
@@ -95,12 +94,29 @@ TEST_P(random_conflict, outlasts_restarts_and_so_does_the_promotion_that_ends_it
 
 INSTANTIATE_TEST_SUITE_P(seeds, random_conflict, testing::Range(1U, 61U));
 
-TEST_F(shipping_conflict, a_follower_of_one_side_needs_force_while_the_other_side_runs) {
+TEST_F(shipping_conflict, a_follower_of_the_earlier_side_needs_force_while_the_other_side_runs) {
   ASSERT_NO_FATAL_FAILURE(diverge(2, 1));
   machine(1).crash();
   world.run_for(10s);
   EXPECT_THAT(promote(3), HasSubstr("was not promoted"));
   EXPECT_EQ(writes_at(3), 2U);
+}
+
+TEST_F(shipping_conflict, a_follower_of_the_later_side_needs_force_too) {
+  ASSERT_NO_FATAL_FAILURE(diverge(2, 2));
+  EXPECT_THAT(promote(3), HasSubstr("was not promoted"));
+  EXPECT_EQ(writes_at(1), 2U);
+}
+
+TEST_F(shipping_conflict, a_follower_that_has_missed_the_decision_does_not_call_the_winner_given_up) {
+  ASSERT_NO_FATAL_FAILURE(diverge(2, 1));
+  machine(3).crash();
+  ASSERT_THAT(promote(2, true), HasSubstr("node 1 has other writes"));
+  ASSERT_TRUE(comes_true([this] { return is_ready(1) && writes_at(1) == 3; }));
+  machine(2).crash();
+  restart(3);
+  EXPECT_THAT(promote(3), testing::Not(HasSubstr("node 2 has other writes")));
+  EXPECT_EQ(writes_at(3), 3U);
 }
 
 TEST_F(shipping_conflict, a_handover_ends_it_while_the_other_side_is_down) {

@@ -312,7 +312,8 @@ class basic_node : detail::source_checks {
   [[nodiscard]] std::string other_writes(succession::answers except = {}) const;
   void adopt(const summary& leader);
   [[nodiscard]] summary summary_for(const summary& other);
-  [[nodiscard]] summary with_rival(summary own) const;
+  void add_rivals(summary& own) const;
+  void learn_rivals(succession::answers members);
   void complete(summary& other);
   void note_stranger(const summary& other);
   bool learn_address(const seat& of);

@@ -68,8 +68,6 @@ struct step {
 class succession {
  public:
   using answers = std::span<const summary>;
-  /// The members with which a leader has been in conflict, and their latest claims then.
-  using rivals = std::map<std::string, claim>;
 
   /// How epochs are numbered, and how the members are counted.
   struct options {
@@ -122,7 +120,7 @@ class succession {
   /// Whether `one` has taken writes while its successor `other` was down. That is a conflict too, in which `other`
   /// waits.
   [[nodiscard]] bool has_gone_on(const summary& self, const summary& one, const summary& other) const;
-  /// Whether `other` is among those or has followed one of them, and has no claim of a later promotion.
+  /// Whether `other` is among the rivals or has followed one of them, and has no claim of a later promotion.
   [[nodiscard]] bool is_rival(const summary& other, const rivals& known) const;
   /// Whether `member`, which is `self` or among `others`, has led and lacks records that it had synced then.
   [[nodiscard]] static bool has_lost_own_records(const summary& self, answers others, const summary& member);

@@ -74,6 +74,9 @@ struct known_follower {
   bool is_connected = false;
 };
 
+/// The members with which a leader has been in conflict, and their latest claims then.
+using rivals = std::map<std::string, claim>;
+
 /// The part of a summary that only nodes exchange which know rules.
 struct summary_details {
   std::uint64_t directory = 0;     ///< see seat
@@ -82,6 +85,7 @@ struct summary_details {
   position kept;                   ///< its last write that a client may have seen
   bool has_older_members = false;  ///< its group may have a member that knows no rules
   std::vector<known_follower> followers;
+  lockstep::detail::trailing<rivals> in_conflict{};  ///< only for a receiver that can read it
 };
 
 /// What a shipping node tells another about its log and its role.
@@ -94,9 +98,7 @@ struct summary {
   history log;
   /// It and the receiver have different writes where their epochs agree, so a leader has lost records.
   bool has_forked = false;
-  /// It follows no leader of an earlier epoch, and no other one of this epoch. A node that leads has no open promise,
-  /// and names here a later leader with which it is in conflict.
-  claim promised;
+  claim promised;  ///< it follows no leader of an earlier epoch, and no other one of this epoch
   leadership leader;
   bool has_leader = false;
   std::uint64_t leader_instance = 0;  ///< if it has one

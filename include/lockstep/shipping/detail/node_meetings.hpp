@@ -77,8 +77,9 @@ awaitable<summary> basic_node<Env>::answer(question request, std::string seen_at
     if (other.is == phase::following) co_await comparison_within(options_.request_timeout / 4);
   }
   if (is_closed_) throw error(fault::unavailable, options_.name + " is stopping");
-  if (!own.leads() || !other.leads()) own = with_rival(summary_for(other));  // two leaders decide by the same facts
+  if (!own.leads() || !other.leads()) own = summary_for(other);  // two leaders decide by the same facts
   own.has_forked = has_forked_from(other);
+  if (detail::reads_rivals(other)) add_rivals(own);
   co_return detail::answer_for(other, own);
 }
 
@@ -188,20 +189,32 @@ summary basic_node<Env>::summary_for(const summary& other) {
   return own;
 }
 
-// A follower may be promoted next, and must then pass that epoch and name its leader.
+// A follower may be promoted next, and must then pass their epochs and name them.
 template <environment Env>
-summary basic_node<Env>::with_rival(summary own) const {
-  for (const auto& [name, its] : role_->rivals) {
-    if (own.leads() && its.database == latest().database && its.epoch > own.highest().epoch) own.promised = its;
-  }
-  return own;
+void basic_node<Env>::add_rivals(summary& own) const {
+  if (own.details && own.is != phase::following) own.details->in_conflict.emplace(role_->rivals);
 }
 
 template <environment Env>
 void basic_node<Env>::adopt(const summary& leader) {
   peers_.adopt(leader);
-  role_->rivals.clear();
-  if (leader.promised.epoch > leader.latest().epoch) role_->rivals[leader.promised.leader] = leader.promised;
+  if (leader.details && leader.details->in_conflict) role_->rivals = *leader.details->in_conflict;
+}
+
+// Takes the rivals of the members on this node's side. A later promotion has answered for the earlier ones.
+template <environment Env>
+void basic_node<Env>::learn_rivals(succession::answers members) {
+  const summary own = own_summary();
+  for (const summary& each : members) {
+    const bool is_later = each.latest().promoted_in() >= core_.epoch_after(latest().promoted_in());
+    if (is_later && !core_.is_rival(each, role_->rivals)) role_->rivals.clear();
+  }
+  for (const summary& each : members) {
+    if (!each.details || !each.details->in_conflict || succession::diverge(own, own, each)) continue;
+    for (const auto& known : *each.details->in_conflict) {
+      if (known.first != options_.name && role_->rivals.size() < detail::most_members) role_->rivals.insert(known);
+    }
+  }
 }
 
 template <environment Env>
@@ -244,7 +257,7 @@ bool basic_node<Env>::note_meeting(summary& other) {
   if (is_new) ask_all_again();
   const step next = was_leader_ ? core_.met(own, other) : step();
   take(next);
-  const claim& theirs = other.leads() ? other.latest() : other.highest();
+  const claim& theirs = other.highest();
   const bool is_overruled = !other.leads() && latest().lossy_epoch() > other.latest().epoch;  // it will truncate
   const bool is_conflict = (!is_overruled && core_.conflict(own, own, other)) || core_.has_gone_on(own, own, other);
   if (is_conflict) note_rival(other);
@@ -309,13 +322,15 @@ awaitable<void> basic_node<Env>::patrol() {
 template <environment Env>
 awaitable<void> basic_node<Env>::visit(std::string where) {
   for (std::uint64_t round = 0; is(phase::leading) && std::exchange(round, rounds_) != rounds_;) {
-    const question asked{with_rival(own_summary()), {}};
+    question asked{own_summary(), {}};
+    if (peers_.at(where).reads_rivals) add_rivals(asked.from);
     std::optional<summary> theirs;
     try {
       theirs = co_await peers_.ask(where, asked);
     } catch (const std::runtime_error&) {
       // That node does not take part.
     }
+    peers_.at(where).reads_rivals = theirs && detail::reads_rivals(*theirs);
     if (theirs) note_stranger(*theirs);
     if (!theirs || is_closed_ || theirs->latest().database != latest().database) break;
     const bool is_self = theirs->instance == instance_;
@@ -347,6 +362,7 @@ awaitable<void> basic_node<Env>::introduce(std::string where) {
   if (!source_) co_return;
   source_->address = where;
   if (source_->latest().database == latest().database) co_await note_own_loss({&*source_, 1});
+  if (source_->latest().is(latest())) learn_rivals({&*source_, 1});  // its leader may be waiting in a conflict
   const std::string& next = source_->referral;
   if (next.empty() || next == options_.address || next == leader_address() || !asked.from.may_share_database(*source_))
     co_return;
@@ -374,6 +390,7 @@ awaitable<std::optional<detail::identity>> basic_node<Env>::accept(const lineage
     const bool is_first = !is_listed || role_->successor.address == where.to_string();  // at the next start
     role_->successor = theirs.latest;
     role_->successor.address = is_first ? where.to_string() : std::string();
+    role_->rivals.clear();
     if (is_known) {
       tried_ = {source_->instance, theirs.latest.epoch};
       adopt(*source_);

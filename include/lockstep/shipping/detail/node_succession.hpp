@@ -110,6 +110,7 @@ awaitable<detail::replies> basic_node<Env>::survey(bool doubts_own_log) {
   for (const summary& each : got.all) add_seats_of(each.latest(), more);
   for (const std::string& where : known) more.erase(where);
   if (!more.empty()) co_await peers_.ask_all(more, asked, is_enough, got);
+  if (!doubts_own_log) learn_rivals(got.all);
   for (summary& each : got.all) complete(each);
   co_return got;
 }
@@ -365,6 +366,7 @@ awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, pr
   if (is_ordered) role_->rivals.clear();
   if (is_ordered && (!given_up.empty() || (order.forces && !left.empty()))) role_->decided_in = core_.bid().epoch;
   origin from = core_.origin_of_bid();
+  if (is_ordered && !(given_up + left).empty()) from.lossy_epoch = core_.bid().epoch;  // so that their holders truncate
   // Until another node has led, the answer of this one's last promotion holds. Only an operator's order adds to it.
   from.loss = order.loss;
   if (led && (order.loss.empty() || !is_ordered)) {

@@ -13,9 +13,10 @@
 namespace lockstep::shipping::detail {
 
 inline std::uint64_t instance_from(std::uint64_t random, bool knows_rules) {
-  return knows_rules ? (random | 2) & ~std::uint64_t{1} : random | 1;
+  return knows_rules ? (random | 4) & ~std::uint64_t{3} : random | 1;
 }
 inline bool knows_rules(const summary& node) { return !node.is_legacy() && node.instance % 2 == 0; }
+inline bool reads_rivals(const summary& node) { return !node.is_legacy() && node.instance % 4 == 0; }
 
 /// Whether the group of this leader, or of this caller, may have a member that knows no rules.
 inline bool shows_older_member(const summary& node) {
@@ -47,7 +48,7 @@ inline summary legacy_summary(const standing& told, const std::string& where) {
 /// Calls basic_program::consult(). Without a rule, the other node needs no details, and may not know them.
 template <environment Env>
 awaitable<std::optional<summary>> consult(basic_program<Env>& by, std::string where, question asked) {
-  if (!asked.from.latest().rule) asked.from.details.reset();
+  if (!asked.from.latest().rule && !(asked.from.details && asked.from.details->in_conflict)) asked.from.details.reset();
   return by.consult(std::move(where), std::move(asked));
 }
 

@@ -28,8 +28,9 @@ inline constexpr const char* not_counted_text =
 
 /// What a leader knows of the node at one address.
 struct peer {
-  bool is_loyal = false;  ///< it follows this leader, and has heard its present list
-  bool is_asked = false;  ///< a call is under way
+  bool is_loyal = false;      ///< it follows this leader, and has heard its present list
+  bool is_asked = false;      ///< a call is under way
+  bool reads_rivals = false;  ///< by its last answer
 };
 
 struct replies {

@@ -33,7 +33,7 @@ struct role {
   origin from{};                   ///< of its last promotion, for a claim without a rule
 
   /// The members whose writes this node or its leader can never fetch, and their claims. A promotion gives them up.
-  std::map<std::string, claim> rivals{};
+  shipping::rivals rivals{};
   epoch_t decided_in = 0;  ///< the epoch of its last promotion that has done so
 };
 

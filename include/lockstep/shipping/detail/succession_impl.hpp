@@ -133,8 +133,8 @@ inline bool succession::needs_new_epoch(const summary& own, const summary& other
   const bool is_of_this_reign = reign(other.log.last_write.epoch) >= reign(own.latest().epoch);
   const bool cannot_truncate =
       have_rule(own, other) && would_lose(own, other, own) && own.latest().lossy_epoch() <= other.kept().epoch;
-  if (is_better(own, other, own) && (own.leader.by == mandate::none || is_of_this_reign || cannot_truncate))
-    return true;
+  const bool has_more = is_better(own, other, own) && !is_given_up(own, other, own);
+  if (has_more && (own.leader.by == mandate::none || is_of_this_reign || cannot_truncate)) return true;
   if (may_have_leader(other)) return false;
   if (may_follow(other, own.latest()) && other.latest().epoch <= own.latest().epoch) return false;
   const claim& highest = other.highest();
@@ -256,7 +256,11 @@ inline step succession::find_conflict(const summary& own, answers others) const 
   const summary& best = best_of(own, others, false);
   if (is_disputed(own, best, own)) return {step::to::refuse, obstacle::conflict, &best};
   for (const summary& each : others) {
-    if (is_disputed(own, best, each)) return {step::to::refuse, obstacle::conflict, &each};
+    const auto disputes_for_best = [&](const summary& one) {
+      return is_disputed(own, one, each) && !diverge(own, one, best) && diverge(own, each, best);
+    };
+    if (is_disputed(own, best, each) || std::any_of(others.begin(), others.end(), disputes_for_best))
+      return {step::to::refuse, obstacle::conflict, &each};
   }
   return {step::to::fence};
 }
