@@ -303,7 +303,8 @@ class promises {
     const machine* const newest = static_cast<const machine*>(in_.leader());
     if (!newest || newest->view().term <= term || newest->newest_reign == 0) return;
     const bool had_taken_over = known_.reigns.at(newest->newest_reign - 1).began_at < it.up_since;
-    if (had_taken_over && is_steady(*newest, it.up_since - 1s) && is_steady(it, it.up_since))
+    if (had_taken_over && it.listed.contains(newest->id) && is_steady(*newest, it.up_since - 1s) &&
+        is_steady(it, it.up_since))
       fail(it.host.name + " has started as the leader, although it could ask its successor");
   }
 
