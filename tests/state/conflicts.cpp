@@ -9,12 +9,6 @@ namespace {
 using testing::HasSubstr;
 
 struct shipping_conflict : shipping_member {
-  void restart(node_id id) {
-    machine(id).crash();
-    start(id);
-    ASSERT_TRUE(comes_true([&] { return at(id) != nullptr; })) << machine(id).failure_text();
-  }
-
   /// The first leader goes on while its successors are down, and they return. Leader `id` ends with 1 + `id` writes.
   /// @param followed  by member 3, if that one is no leader; 0: by neither.
   void diverge(node_id leaders, node_id followed) {

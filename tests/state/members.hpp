@@ -91,6 +91,11 @@ struct shipping_member : replicated<by_shipping> {
       co_return why.what();
     }
   }
+  void restart(node_id id) {
+    machine(id).crash();
+    start(id);
+    ASSERT_TRUE(comes_true([&] { return at(id) != nullptr; })) << machine(id).failure_text();
+  }
   std::string promote(node_id id, bool forces = false) {
     return finish(id, or_refusal(at(id)->member->promote(forces)));
   }

@@ -70,11 +70,6 @@ struct shipping_rules : shipping_member {
     start(2);
     ASSERT_TRUE(comes_true([this] { return is_ready(1) && is_ready(2); }));
   }
-  void restart(node_id id) {
-    machine(id).crash();
-    start(id);
-    ASSERT_TRUE(comes_true([&] { return at(id) != nullptr; })) << machine(id).failure_text();
-  }
   std::size_t applied_at(node_id id) { return at(id)->machine.all.size(); }
   std::vector<std::string> members_at(node_id id) {
     std::vector<std::string> names;
