@@ -161,11 +161,11 @@ awaitable<void> basic_node<Env>::carry_out(promotion& order) {
     const detail::replies found = co_await prepare(order);
     summary own = own_summary();
     // A leader of which this node has only heard may have writes too, and its epoch is taken.
-    const auto pass = [&](const claim& taken) {
+    const auto skip = [&](const claim& taken) {
       if (taken.database == latest().database && taken.epoch > own.highest().epoch) own.promised = taken;
     };
-    pass(successor());
-    for (const auto& [name, its] : role_->rivals) pass(its);
+    skip(successor());
+    for (const auto& [name, its] : role_->rivals) skip(its);
     require(core_.surveyed(own, found.all, order.forces));
     take({});
     co_await succeed(found.all, order);
