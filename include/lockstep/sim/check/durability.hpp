@@ -9,7 +9,7 @@
 #include <array>
 #include <concepts>
 #include <cstddef>
-#include <memory>
+#include <map>
 #include <optional>
 #include <string>
 #include <type_traits>
@@ -78,8 +78,11 @@ class durability_oracle {
         return report_;
       }
     }
-    for (std::size_t at = 0; at != segments_.size(); ++at)
-      changed = segments_[at]->refresh(images_[at], buffer_) || changed;
+    auto image = images_.begin();
+    for (auto& [first, each] : segments_) {
+      if (each.refresh(first, buffer_)) *image = each.image(), changed = true;
+      ++image;
+    }
     if (watermark_file_ && is_new(file_version(watermark_file_->version()), watermark_version_)) {
       watermark_ = read_position(*watermark_file_).value_or(position{});
       changed = true;
@@ -116,7 +119,6 @@ class durability_oracle {
   /// Verifies everything again the next time.
   void forget() {
     segments_.clear();
-    images_.clear();
     names_.reset();
   }
 
@@ -151,18 +153,19 @@ class durability_oracle {
   /// The verified part of one segment file.
   class segment {
    public:
-    /// Sets the file to read. It is reread only if its version differs.
-    void open(file_type file, std::uint64_t listing) {
-      file_.emplace(std::move(file));
-      listing_ = listing;
-    }
-    [[nodiscard]] bool is_in(std::uint64_t listing) const noexcept { return listing_ == listing; }
+    segment() = default;
+    explicit segment(std::string name) : name_(std::move(name)) {}
 
-    /// Reads the new bytes and updates `image`. Returns false if the file is unchanged.
-    bool refresh(segment_image& image, read_buffer& buffer) {
+    /// Sets the file to read. It is reread only if its version differs.
+    void open(file_type file) { file_.emplace(std::move(file)); }
+
+    /// Reads the new bytes and updates image(). Returns false if the file is unchanged.
+    bool refresh(index_t named, read_buffer& buffer) {
       if (!is_new(file_version(file_->version()), version_)) return false;
-      image.file_bytes = 0;
-      image.scan.reset();
+      segment_image& image = image_;
+      image = segment_image();
+      image.file = name_;
+      image.named_index = named;
       const bytes_view page = buffer.read(*file_, 0, log_format::segment_header_used);
       image.header = segment_header::decode(page);
       if (!std::equal(page.begin(), page.end(), page_.begin(), page_.end())) {
@@ -177,13 +180,14 @@ class durability_oracle {
       return true;
     }
 
+    [[nodiscard]] const segment_image& image() const noexcept { return image_; }
     [[nodiscard]] const position& base() const noexcept { return base_; }
     [[nodiscard]] const position& last() const noexcept { return records_.empty() ? base_ : records_.back(); }
     /// `index` must be in (base().index, last().index].
     [[nodiscard]] const position& at(index_t index) const { return records_[index - base_.index - 1]; }
 
     [[nodiscard]] std::string why_it_ends() const {
-      return " at byte " + detail::text(end_) + ", record " + detail::text(last().index + 1) + ": " +
+      return name_ + " at byte " + detail::text(end_) + ", record " + detail::text(last().index + 1) + ": " +
              log_codec::explain(stopped_by_);
     }
 
@@ -233,9 +237,10 @@ class durability_oracle {
       }
     }
 
-    std::uint64_t listing_ = 0;
+    std::string name_;
     std::optional<file_type> file_;
     std::optional<file_version> version_;  // from the last read
+    segment_image image_;                  // from the last read
     std::vector<std::byte> page_;          // the used bytes of the header, as read last
     position base_;
     std::vector<position> records_;                         // verified; they follow base_ without gaps
@@ -244,48 +249,28 @@ class durability_oracle {
     log_codec::record_verdict stopped_by_ = log_codec::record_verdict::incomplete;
   };
 
-  // Forgets the segments that are gone. A log of small segments is listed often, so the known ones stay in place.
+  // Forgets the segments that are gone.
   void list() {
     reset_file_.reset();
     watermark_file_.reset();
     watermark_version_.reset();
     watermark_ = position{};
-    ++listings_;
-    std::size_t at = 0;
+    std::map<index_t, segment> present;
     for (auto& [name, file] : source_.list(directory_)) {
-      if (at != images_.size() && images_[at].file == name) {
-        segments_[at++]->open(std::move(file), listings_);
-      } else if (name == log_files::reset_intent) {
+      if (name == log_files::reset_intent)
         reset_file_.emplace(std::move(file));
-      } else if (name == log_files::watermark) {
+      else if (name == log_files::watermark)
         watermark_file_.emplace(std::move(file));
-      } else if (const index_t first = log_files::parse_segment_name(name); first != 0) {
-        at = place_for(name, first);
-        segments_[at++]->open(std::move(file), listings_);
+      else if (const index_t first = log_files::parse_segment_name(name); first != 0) {
+        auto known = segments_.extract(first);
+        if (!known) known = std::map<index_t, segment>{{first, segment(name)}}.extract(first);
+        known.mapped().open(std::move(file));
+        present.insert(present.end(), std::move(known));
       }
     }
-    for (at = 0; at != segments_.size(); ++at) {
-      if (!segments_[at]->is_in(listings_)) segments_[at].reset(), images_[at].named_index = 0;
-    }
-    std::erase(segments_, nullptr);
-    std::erase_if(images_, [](const segment_image& each) { return each.named_index == 0; });
-  }
-
-  /// How many segments begin at or before `index`.
-  [[nodiscard]] std::size_t count_up_to(index_t index) const {
-    const auto is_early = [index](const segment_image& each) { return each.named_index <= index; };
-    return static_cast<std::size_t>(std::partition_point(images_.begin(), images_.end(), is_early) - images_.begin());
-  }
-
-  /// Adds the segment if it is new.
-  std::size_t place_for(const std::string& name, index_t first) {
-    const std::size_t after = count_up_to(first);
-    if (after != 0 && images_[after - 1].named_index == first) return after - 1;
-    segment_image& made = *images_.emplace(images_.begin() + static_cast<std::ptrdiff_t>(after));
-    made.file = name;
-    made.named_index = first;
-    segments_.insert(segments_.begin() + static_cast<std::ptrdiff_t>(after), std::make_unique<segment>());
-    return after;
+    segments_ = std::move(present);
+    images_.clear();
+    for (const auto& [first, each] : segments_) images_.push_back(each.image());
   }
 
   std::optional<position> read_position(file_type& file) {
@@ -299,23 +284,23 @@ class durability_oracle {
 
   [[nodiscard]] std::string why_it_ends() const {
     if (!report_.reason.empty()) return ": " + where() + report_.reason;
-    return segments_.empty() ? "" : ": " + images_.back().file + segments_.back()->why_it_ends();
+    return segments_.empty() ? "" : ": " + segments_.rbegin()->second.why_it_ends();
   }
 
   /// Returns the position of record `index`, which may be the log's base. Empty below the base.
   [[nodiscard]] std::optional<position> find(index_t index) const {
     if (index == report_.last_good.index) return report_.last_good;
-    if (const std::size_t after = count_up_to(index); after != 0) return segments_[after - 1]->at(index);
-    if (!segments_.empty() && segments_[0]->base().index == index) return segments_[0]->base();
+    auto after = segments_.upper_bound(index);  // named by their first index
+    if (after != segments_.begin()) return std::prev(after)->second.at(index);
+    if (after != segments_.end() && after->second.base().index == index) return after->second.base();
     return std::nullopt;
   }
 
   Source& source_;
   std::string directory_;
-  std::optional<names_version> names_;  // the directory version of the files below
-  std::uint64_t listings_ = 0;
-  std::vector<segment_image> images_;               // from the last read, sorted by the first index in the file name
-  std::vector<std::unique_ptr<segment>> segments_;  // in the order of images_
+  std::optional<names_version> names_;   // the directory version of the files below
+  std::map<index_t, segment> segments_;  // by the first index in the file name
+  std::vector<segment_image> images_;    // in the order of segments_
   std::optional<file_type> reset_file_;
   std::optional<file_type> watermark_file_;
   std::optional<file_version> watermark_version_;  // from the last read
