@@ -1,4 +1,4 @@
-// Without min_followers two leaders may both take writes. Only a promotion decides between them, and says so.
+// Without min_followers two leaders may both take writes. A promotion chooses one, and names the other.
 #include "state/members.hpp"
 
 #include <random>
