@@ -53,6 +53,14 @@ def healthy(*nodes):
     return all(each.status()["healthy"] for each in nodes)
 
 
+def put_at_all(key, leader, *followers):
+    """Waits until the followers have stored the write. They show it earlier, and a kill would then take it from them."""
+    written = leader.put(key)
+    for each in followers:
+        each.records(after=written)
+        until(lambda: leader.status()["followers"][each.name]["pending"] == 0)
+
+
 class Unnamed(Node):
     """Runs with the default --id."""
 
@@ -410,9 +418,7 @@ class Failovers(Test):
         for each in nodes[1:]:
             each.start("follower", "--leader", nodes[0].address, *BRIEF)
         until(lambda: healthy(*nodes) and all(members(each) == {"p1", "p2", "p3"} for each in nodes))
-        written = nodes[0].put(0)
-        for each in nodes[1:]:
-            each.records(after=written)
+        put_at_all(0, *nodes)
         return nodes
 
     def test_a_second_follower_with_the_same_id_is_refused(self):
@@ -477,11 +483,11 @@ class Failovers(Test):
 
     def test_the_warning_outlasts_an_epoch_in_which_the_new_leader_has_fetched_more(self):
         p1, p2, p3 = self.trio()
-        for count, last in enumerate((p2, p3, p1)):
-            written = p1.put(count)
-            for each in (p2, p3)[count:]:
-                each.records(after=written)
-            last.kill()
+        p2.kill()
+        put_at_all(1, p1, p3)
+        p3.kill()
+        p1.put(2)
+        p1.kill()
         first = promote(p2.start())
         self.assertIn("may have lost writes", "".join(first))
         p2.stop()
