@@ -36,6 +36,22 @@ struct shipping_conflict : shipping_member {
     start_the_rest();
   }
 
+  /// Members 2 and 3 lead in one epoch, with 2 and 3 writes, and meet. Member 1 has followed member 2.
+  void diverge_in_one_epoch() {
+    start_all();
+    machine(1).crash();
+    world.net().isolate(machine(3));
+    for (const node_id id : {2U, 3U}) {
+      ASSERT_THAT(promote(id), HasSubstr("did not answer"));
+      write_at(id, static_cast<int>(id));
+    }
+    restart(1);
+    ASSERT_TRUE(comes_true([this] { return is_ready(1) && writes_at(1) == 2; }));
+    world.net().rejoin(machine(3));
+    ASSERT_TRUE(comes_to_say(2, "two histories") && comes_to_say(3, "two histories"));
+    world.run_for(10s);
+  }
+
   /// Stops some members, and starts some, in any order.
   void shuffle(std::mt19937& random) {
     for (int left = static_cast<int>(random() % 6); left != 0; --left) {
@@ -120,6 +136,52 @@ TEST_F(shipping_conflict, a_handover_ends_it_while_the_other_side_is_down) {
   restart(3);
   start_the_rest();
   for (const node_id id : {1U, 2U, 3U}) EXPECT_EQ(writes_at(id), 2U) << events(id);
+}
+
+struct conflict_in_one_epoch : shipping_conflict, testing::WithParamInterface<unsigned> {};
+
+TEST_P(conflict_in_one_epoch, a_follower_keeps_its_side_whichever_leaders_are_down) {
+  ASSERT_NO_FATAL_FAILURE(diverge_in_one_epoch());
+  if (GetParam() == 0) {
+    EXPECT_THAT(promote(1), HasSubstr("was not promoted"));
+  }
+  if (GetParam() % 2 == 1) machine(2).crash();
+  if (GetParam() / 2 == 1) machine(3).crash();
+  const std::string answer = promote(1, true);
+  EXPECT_THAT(answer, HasSubstr("node 3 has other writes"));
+  EXPECT_THAT(answer, testing::Not(HasSubstr("node 2 has other writes")));
+  start_the_rest();
+  for (const node_id id : {1U, 2U, 3U}) EXPECT_EQ(writes_at(id), 2U) << events(id);
+  EXPECT_EQ(promote(1), answer);
+}
+
+INSTANTIATE_TEST_SUITE_P(down, conflict_in_one_epoch, testing::Range(0U, 4U));
+
+// --- the manual's limits
+
+TEST_F(shipping_conflict, the_later_side_goes_on_alone_and_wins_the_follower_but_not_the_leader_of_the_other) {
+  ASSERT_NO_FATAL_FAILURE(diverge(2, 1));
+  for (const node_id id : {1U, 3U}) machine(id).crash();
+  ASSERT_TRUE(comes_true([this] { return is_ready(2); }));
+  ASSERT_TRUE(write_at(2).ok());
+  restart(3);
+  EXPECT_TRUE(comes_true([this] { return is_ready(3) && writes_at(3) == 4; })) << events(3);
+  start_the_rest();
+  EXPECT_EQ(writes_at(1), 2U) << events(1);
+  EXPECT_THAT(at(1)->member->not_ready(), HasSubstr("two histories"));
+}
+
+TEST_F(shipping_conflict, a_promotion_warns_if_the_member_that_has_decided_fails_before_the_next_write) {
+  ASSERT_NO_FATAL_FAILURE(diverge(2, 1));
+  machine(2).crash();
+  ASSERT_THAT(promote(1, true), HasSubstr("node 2 has other writes"));
+  ASSERT_TRUE(comes_true([this] { return is_ready(3); }));
+  world.run_for(3s);
+  machine(1).crash();
+  restart(2);
+  const std::string answer = promote(3);
+  EXPECT_TRUE(at(3)->member->leads()) << answer;
+  EXPECT_THAT(answer, HasSubstr("the last write that this node has"));
 }
 
 }  // namespace
