@@ -182,6 +182,7 @@ TEST(raft_space, a_snapshot_that_does_not_fit_neither_stops_the_node_nor_leaves_
       ASSERT_TRUE(of.goes_on(20));
       for (const std::string& path : disk.files()) EXPECT_EQ(path.find("/snapshots/"), std::string::npos) << path;
       disk.clear_faults();
+      EXPECT_TRUE(of.world.run_until([&] { return of.nodes[0]->snapshot_index() != 0; }, 5s)) << "it is still taken";
       of.run_on(0, take);
       EXPECT_FALSE(taken) << taken.message();
     }

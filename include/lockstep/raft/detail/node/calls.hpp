@@ -56,7 +56,7 @@ awaitable<error_code> basic_node_base<Env>::snapshot(duration limit) {
   } catch (const system_error& error) {
     co_return error.code();
   }
-  snapshots_.request(wanted);
+  snapshots_.require(wanted);
   snapshots_.space().renew_allowance();
   while (!snapshots_.covers(wanted)) {
     if (const error_code ec = node_.expired(until)) co_return ec;
