@@ -230,7 +230,9 @@ awaitable<void> basic_node<Env>::admit(std::string name, claim follower_claim) {
   const standing follower{follower_claim, false};
   if (follower_claim.leader != name) (void)co_await meet(follower);
   const bool is_successor = supplies_ && name == core_.promised().leader;
-  if (!ships() || (!is_successor && (!is(phase::leading) || follower_claim.outranks(latest())))) throw not_leader();
+  if (!ships() || (!is_successor && !is(phase::leading))) throw not_leader();
+  if (!is_successor && follower_claim.outranks(latest()))
+    throw error(fault::not_leader, options_.name + " is not the leader that this follower has accepted");
   if (needs_epoch_) throw error(fault::unavailable, options_.name + " cannot write the record that begins its epoch");
   if (name == options_.name) throw error(fault::invalid, "the follower has the leader's id");
   if (follower_claim.database != 0 && follower_claim.database != latest().database) {
