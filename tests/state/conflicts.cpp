@@ -157,7 +157,159 @@ TEST_P(conflict_in_one_epoch, a_follower_keeps_its_side_whichever_leaders_are_do
 
 INSTANTIATE_TEST_SUITE_P(down, conflict_in_one_epoch, testing::Range(0U, 4U));
 
+TEST_F(shipping_conflict, a_follower_that_has_just_returned_learns_of_it) {
+  start_all();
+  machine(3).crash();
+  machine(1).crash();
+  ASSERT_THAT(promote(2), HasSubstr("did not answer"));
+  write_at(2);
+  machine(2).crash();
+  restart(1);
+  ASSERT_TRUE(comes_true([this] { return is_ready(1); }));
+  write_at(1, 2);
+  restart(3);
+  ASSERT_TRUE(comes_true([this] { return writes_at(3) == 2; }));
+  restart(2);
+  ASSERT_TRUE(comes_to_say(2, "two histories"));
+  world.run_for(3s);
+  for (const node_id id : {1U, 2U}) machine(id).crash();
+  EXPECT_THAT(promote(3), HasSubstr("node 2 has other writes"));
+  start_the_rest();
+  for (const node_id id : {1U, 2U, 3U}) EXPECT_EQ(writes_at(id), 2U) << events(id);
+}
+
+TEST_F(shipping_conflict, the_followers_of_the_promoted_member_know_how_it_was_decided) {
+  ASSERT_NO_FATAL_FAILURE(diverge(2, 1));
+  machine(2).crash();
+  ASSERT_THAT(promote(1, true), HasSubstr("node 2 has other writes"));
+  world.run_for(3s);
+  machine(1).crash();
+  restart(2);
+  (void)promote(3);
+  start_the_rest();
+  for (const node_id id : {1U, 2U, 3U}) EXPECT_EQ(writes_at(id), 2U) << events(id);
+}
+
+/// An operator who promotes whichever member runs, while the members crash and start.
+struct random_promotions : shipping_conflict, testing::WithParamInterface<unsigned> {
+  using writes = std::vector<std::uint64_t>;
+
+  std::mt19937 random{GetParam()};
+  std::string story;
+  epoch_t newest = 0;                // that any member has begun
+  std::map<node_id, writes> chosen;  // of the members that were promoted to that epoch
+
+  node_id any_member() { return 1 + random() % 3; }
+  epoch_t epoch_at(node_id id) { return at(id)->member->node().latest().epoch; }
+  void note_epochs() {
+    for (node_id id = 1; id <= 3; ++id) newest = at(id) ? std::max(newest, epoch_at(id)) : newest;
+  }
+  void write_where_possible(node_id id) {
+    if (!is_ready(id) || !at(id)->member->leads() || !write_at(id).ok()) return;
+    story += " write " + std::to_string(id) + ",";
+    if (chosen.contains(id)) chosen[id] = at(id)->machine.all;
+  }
+  void try_promotion(node_id id) {
+    const epoch_t before = epoch_at(id);
+    const bool forces = random() % 4 == 0;
+    const std::string answer = promote(id, forces);
+    story += (forces ? " force " : " promote ") + std::to_string(id) + " (" + answer + "),";
+    if (answer.find("was not promoted") != std::string::npos || epoch_at(id) == before) return;
+    if (epoch_at(id) > newest) chosen.clear();
+    chosen.erase(id);
+    if (epoch_at(id) >= newest) chosen[id] = at(id)->machine.all;
+    note_epochs();
+  }
+  void pass_time() {
+    if (random() % 4 != 0) wait();
+  }
+  void wait() {
+    story += " wait,";
+    const epoch_t before = newest;
+    world.run_for(7s);
+    note_epochs();
+    // The manual's limit: a leader has begun a later epoch by itself, and has not met this member.
+    if (newest > before) std::erase_if(chosen, [this](const auto& each) { return !at(each.first); });
+  }
+  /// Histories diverge only if members run alone.
+  void take_step() {
+    const node_id first = any_member(), second = any_member();
+    const bool is_alone = random() % 2 == 0, crashes_others = random() % 4 != 0;
+    for (node_id id = 1; id <= 3; ++id) {
+      if (!at(id) || !crashes_others || id == first || (id == second && !is_alone)) continue;
+      story += " crash " + std::to_string(id) + ",";
+      machine(id).crash();
+    }
+    for (const node_id id : {first, is_alone ? first : second}) {
+      if (at(id)) continue;
+      story += " start " + std::to_string(id) + ",";
+      restart(id);
+      pass_time();
+    }
+    if (random() % 2 == 0) try_promotion(first);
+    pass_time();
+    if (random() % 2 == 0) write_where_possible(first);
+    pass_time();
+  }
+};
+
+TEST_P(random_promotions, a_promoted_history_loses_no_write_until_the_next_promotion) {
+  start_all();
+  for (int left = 3 + static_cast<int>(random() % 8); left != 0; --left) take_step();
+  for (node_id id = 1; id <= 3; ++id) {
+    wait();
+    if (!at(id)) restart(id);
+  }
+  world.run_for(20s);
+  for (const auto& [id, kept] : chosen) {
+    const writes& now = at(id)->machine.all;
+    EXPECT_TRUE(now.size() >= kept.size() && std::equal(kept.begin(), kept.end(), now.begin()))
+        << "member " << id << " after" << story << "\n"
+        << events(id);
+  }
+  const node_id last = any_member();
+  const std::string answer = promote(last, true);
+  start_the_rest();
+  for (node_id id = 1; id <= 3; ++id) {
+    EXPECT_TRUE(is_ready(id) && at(id)->machine.all == at(last)->machine.all)
+        << "member " << id << " after" << story << " force " << last << " (" << answer << ")\n"
+        << events(id);
+  }
+}
+
+INSTANTIATE_TEST_SUITE_P(seeds, random_promotions, testing::Range(1U, 101U));
+
 // --- the manual's limits
+
+struct unknown_leader : shipping_conflict {
+  /// Member 2 has led alone, and is down. Member 1 has gone on, and hands over to member 3.
+  void SetUp() override {
+    start_all();
+    for (const node_id id : {1U, 3U}) machine(id).crash();
+    ASSERT_THAT(promote(2), HasSubstr("did not answer"));
+    write_at(2);
+    machine(2).crash();
+    restart(1);
+    ASSERT_TRUE(comes_true([this] { return is_ready(1); }));
+    write_at(1, 2);
+    restart(3);
+    ASSERT_EQ(promote(3), "");
+  }
+};
+
+TEST_F(unknown_leader, is_in_conflict_with_a_successor_of_its_epoch_that_has_taken_no_write) {
+  start_the_rest();
+  EXPECT_TRUE(comes_to_say(2, "two histories") && comes_to_say(3, "two histories"));
+  EXPECT_EQ(writes_at(2), 1U);
+  EXPECT_EQ(writes_at(3), 2U);
+}
+
+TEST_F(unknown_leader, saves_its_writes_and_follows_after_a_second_promotion) {
+  ASSERT_EQ(promote(1), "");
+  start_the_rest();
+  for (const node_id id : {1U, 2U, 3U}) EXPECT_EQ(writes_at(id), 2U) << events(id);
+  EXPECT_THAT(events(2), HasSubstr("they are saved in"));
+}
 
 TEST_F(shipping_conflict, the_later_side_goes_on_alone_and_wins_the_follower_but_not_the_leader_of_the_other) {
   ASSERT_NO_FATAL_FAILURE(diverge(2, 1));
@@ -169,19 +321,6 @@ TEST_F(shipping_conflict, the_later_side_goes_on_alone_and_wins_the_follower_but
   start_the_rest();
   EXPECT_EQ(writes_at(1), 2U) << events(1);
   EXPECT_THAT(at(1)->member->not_ready(), HasSubstr("two histories"));
-}
-
-TEST_F(shipping_conflict, a_promotion_warns_if_the_member_that_has_decided_fails_before_the_next_write) {
-  ASSERT_NO_FATAL_FAILURE(diverge(2, 1));
-  machine(2).crash();
-  ASSERT_THAT(promote(1, true), HasSubstr("node 2 has other writes"));
-  ASSERT_TRUE(comes_true([this] { return is_ready(3); }));
-  world.run_for(3s);
-  machine(1).crash();
-  restart(2);
-  const std::string answer = promote(3);
-  EXPECT_TRUE(at(3)->member->leads()) << answer;
-  EXPECT_THAT(answer, HasSubstr("the last write that this node has"));
 }
 
 }  // namespace

@@ -307,13 +307,6 @@ class basic_node : detail::source_checks {
   awaitable<void> promise(claim wanted);
   [[nodiscard]] bool was_promoted(const claim& leader) const;
   [[nodiscard]] bool has_founded_beside(const summary& stranger) const;
-  void note_rival(const summary& holder);
-  [[nodiscard]] bool knows_rivals() const { return !role_->rivals.empty(); }
-  [[nodiscard]] std::string other_writes(succession::answers except = {}) const;
-  void adopt(const summary& leader);
-  [[nodiscard]] summary summary_for(const summary& other);
-  void add_rivals(summary& own) const;
-  void learn_rivals(succession::answers members);
   void complete(summary& other);
   void note_stranger(const summary& other);
   bool learn_address(const seat& of);
@@ -331,6 +324,15 @@ class basic_node : detail::source_checks {
   template <class Result>
   static awaitable<Result> for_rpc(awaitable<Result> call);
   awaitable<void> answer_call(const rpc_request& in, rpc_reply& out);
+
+  // detail/node_rivals.hpp
+  void note_rival(const summary& holder);
+  [[nodiscard]] bool knows_rivals() const { return !role_->rivals.empty(); }
+  [[nodiscard]] std::string other_writes(succession::answers except = {}) const;
+  [[nodiscard]] summary summary_for(const summary& other);
+  void add_rivals(summary& own) const;
+  void adopt(const summary& leader);
+  void learn_rivals(succession::answers members);
 
   // detail/node_older_peers.hpp
   [[nodiscard]] bool goes_by_options() const;
@@ -416,6 +418,7 @@ inline constexpr bool lockstep::recycles_frames<lockstep::shipping::basic_node<E
 
 #include "lockstep/shipping/detail/node_meetings.hpp"
 #include "lockstep/shipping/detail/node_older_peers.hpp"
+#include "lockstep/shipping/detail/node_rivals.hpp"
 #include "lockstep/shipping/detail/node_roles.hpp"
 #include "lockstep/shipping/detail/node_rules.hpp"
 #include "lockstep/shipping/detail/node_succession.hpp"

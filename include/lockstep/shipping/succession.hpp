@@ -113,7 +113,7 @@ class succession {
 
   // --- a node that leads, or has led
 
-  /// Whether two leaders of one epoch have both taken writes.
+  /// Whether two histories diverge, and no later promotion has given one of them up.
   [[nodiscard]] bool conflict(const summary& self, const summary& first, const summary& other) const;
   /// Whether each of two members has writes that a client may have seen, and that the other lacks.
   [[nodiscard]] static bool diverge(const summary& self, const summary& one, const summary& other);
@@ -163,11 +163,14 @@ class succession {
   [[nodiscard]] bool is_later(const summary& one, const summary& other) const {
     return reign(one.latest().promoted_in()) > reign(other.latest().promoted_in());
   }
+  [[nodiscard]] bool are_of_one_reign(const summary& one, const summary& other) const {
+    return !is_later(one, other) && !is_later(other, one);
+  }
   static bool have_rule(const summary& one, const summary& other) { return one.latest().rule || other.latest().rule; }
   static bool lacks(const summary& own, const summary& one, const summary& of, const position& record);
   static bool would_lose(const summary& own, const summary& one, const summary& to);
-  static bool is_better(const summary& own, const summary& one, const summary& than);
   [[nodiscard]] bool is_given_up(const summary& own, const summary& one, const summary& by) const;
+  [[nodiscard]] bool is_better(const summary& own, const summary& one, const summary& than) const;
   [[nodiscard]] bool is_disputed(const summary& own, const summary& one, const summary& other) const;
   [[nodiscard]] bool waits_for(const summary& own, const summary& other) const;
   [[nodiscard]] bool prevails(const summary& own, const summary& other) const;

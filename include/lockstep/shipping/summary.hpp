@@ -18,13 +18,8 @@ enum class phase : std::uint8_t {
   fetching,   ///< it has enough, copies the best log, and begins that epoch
 };
 
-/// Whether promote() has made a leader since its process started, and whether another member took part.
-enum class mandate : std::uint8_t {
-  none,
-  alone,
-  backed,
-  decided,  ///< a promotion has ended a conflict for its history, which has no later write; this outlasts a restart
-};
+/// Whether promote() has begun a leader's reign since its process started, and whether another member took part.
+enum class mandate : std::uint8_t { none, alone, backed };
 
 /// What a node does with writes that its leader lacks. It always saves them.
 enum class lost_writes : std::uint8_t {

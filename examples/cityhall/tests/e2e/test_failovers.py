@@ -313,6 +313,29 @@ class Failovers(Test):
         self.assertEqual(old.keys(), {"both", "of-old"})
         self.assertEqual(old.promote(), first)
 
+    def test_a_replica_that_takes_over_during_a_conflict_names_the_other_side_and_keeps_its_own(self):
+        old, new, third = nodes = [Node(self, number) for number in (1, 2, 3)]
+        old.start("leader")
+        for each in new, third:
+            each.start(*each.as_replica_of(nodes))
+        until(lambda: old.put("both") and all(each.healthy_role() and each.keys() for each in (new, third)))
+        third.kill()
+        old.kill()
+        new.promote()
+        until(lambda: new.put("of-new"))
+        new.kill()
+        old.start()
+        until(lambda: old.put("of-old"))
+        third.start()
+        until(lambda: "of-old" in third.keys())
+        new.start()
+        until(lambda: "two histories" in old.log.read_text())
+        new.kill()
+        self.assertIn(f":{new.port} has other writes", third.promote())
+        new.start()
+        until(lambda: new.healthy_role() and new.keys() == {"both", "of-old"})
+        self.assertEqual(third.keys(), {"both", "of-old"})
+
     def test_the_promotion_of_an_emptied_leader_names_the_replica_that_has_its_keys(self):
         leader, replica = Node(self, 1).start("leader"), Node(self, 2)
         replica.start(*replica.as_replica_of([leader]))

@@ -25,8 +25,6 @@ summary basic_node<Env>::own_summary() {
   const bool is_serving = is(phase::leading) && has_acknowledged_ && followers_.counting() >= min_followers();
   made.leader = {core_.authority(),    owns_latest(), is_serving,
                  closing_.has_begun(), log().acked(), followers_.acknowledged_by(1)};
-  if (made.log.last_write.epoch < role_->decided_in && role_->decided_in <= latest().epoch)
-    made.leader.by = mandate::decided;
   made.has_leader = following_->is_connected();
   if (made.has_leader && source_) made.leader_instance = source_->instance;
   const bool has_ever_led = role_->is == last_role::deposed || !role_->led_as.empty();
@@ -162,61 +160,6 @@ bool basic_node<Env>::has_founded_beside(const summary& stranger) const {
   return options_.start == start_as::leader && role_->others.empty() && followers_.count() == 0;
 }
 
-// A promotion gives those writes up, and their holder may be down by then.
-template <environment Env>
-void basic_node<Env>::note_rival(const summary& holder) {
-  if (!owns_latest() || role_->rivals.size() >= detail::most_members) return;
-  if (role_->rivals.insert_or_assign(holder.name, holder.latest()).second) ask_all_again();
-}
-
-template <environment Env>
-std::string basic_node<Env>::other_writes(succession::answers except) const {
-  std::string text;
-  for (const auto& known : role_->rivals) {
-    const auto is_it = [&known](const summary& each) { return each.name == known.first; };
-    if (std::any_of(except.begin(), except.end(), is_it)) continue;
-    text += (text.empty() ? "" : ", ") + known.first;
-    text += known.second.database == latest().database ? " has other writes" : " has another database";
-  }
-  return text;
-}
-
-// A restart does not end a conflict: towards its rival, a leader still counts as one that has gone on.
-template <environment Env>
-summary basic_node<Env>::summary_for(const summary& other) {
-  summary own = own_summary();
-  if (!is(phase::following) && core_.is_rival(other, role_->rivals)) own.leader.is_serving = true;
-  return own;
-}
-
-// A follower may be promoted next, and must then pass their epochs and name them.
-template <environment Env>
-void basic_node<Env>::add_rivals(summary& own) const {
-  if (own.details && own.is != phase::following) own.details->in_conflict.emplace(role_->rivals);
-}
-
-template <environment Env>
-void basic_node<Env>::adopt(const summary& leader) {
-  peers_.adopt(leader);
-  if (leader.details && leader.details->in_conflict) role_->rivals = *leader.details->in_conflict;
-}
-
-// Takes the rivals of the members on this node's side. A later promotion has answered for the earlier ones.
-template <environment Env>
-void basic_node<Env>::learn_rivals(succession::answers members) {
-  const summary own = own_summary();
-  for (const summary& each : members) {
-    const bool is_later = each.latest().promoted_in() >= core_.epoch_after(latest().promoted_in());
-    if (is_later && !core_.is_rival(each, role_->rivals)) role_->rivals.clear();
-  }
-  for (const summary& each : members) {
-    if (!each.details || !each.details->in_conflict || succession::diverge(own, own, each)) continue;
-    for (const auto& known : *each.details->in_conflict) {
-      if (known.first != options_.name && role_->rivals.size() < detail::most_members) role_->rivals.insert(known);
-    }
-  }
-}
-
 template <environment Env>
 void basic_node<Env>::note_stranger(const summary& other) {
   if (!owns_latest() || other.latest().database == 0 || other.latest().database == latest().database) return;
@@ -323,7 +266,8 @@ template <environment Env>
 awaitable<void> basic_node<Env>::visit(std::string where) {
   for (std::uint64_t round = 0; is(phase::leading) && std::exchange(round, rounds_) != rounds_;) {
     question asked{own_summary(), {}};
-    if (peers_.at(where).reads_rivals) add_rivals(asked.from);
+    const bool tells_rivals = peers_.at(where).reads_rivals;
+    if (tells_rivals) add_rivals(asked.from);
     std::optional<summary> theirs;
     try {
       theirs = co_await peers_.ask(where, asked);
@@ -331,6 +275,7 @@ awaitable<void> basic_node<Env>::visit(std::string where) {
       // That node does not take part.
     }
     peers_.at(where).reads_rivals = theirs && detail::reads_rivals(*theirs);
+    if (!tells_rivals && peers_.at(where).reads_rivals && knows_rivals()) round = 0;  // it is asked again
     if (theirs) note_stranger(*theirs);
     if (!theirs || is_closed_ || theirs->latest().database != latest().database) break;
     const bool is_self = theirs->instance == instance_;
@@ -372,7 +317,7 @@ awaitable<void> basic_node<Env>::introduce(std::string where) {
 template <environment Env>
 awaitable<std::optional<detail::identity>> basic_node<Env>::accept(const lineage& theirs, const address& where) {
   const bool is_known = knows_source(), is_fixed = options_.start == start_as::member;
-  const bool knows_rules = state_.claim_kind() && is_known && source_->details;
+  const bool knows_rules = state_.claim_kind() && source_ && detail::knows_rules(*source_) && source_->details;
   if (theirs.latest.rule && !knows_rules) throw error(fault::unavailable, "it has not answered this node's call");
   if (!is(phase::fetching)) {
     if ((is_fixed && !source_) || (is_known && !source_->leads())) throw error(fault::not_leader, "it does not lead");
@@ -456,7 +401,6 @@ awaitable<void> basic_node<Env>::truncate(const claim& source, index_t shared) {
     draw_directory();
     co_await role_.store();
   }
-  role_->decided_in = 0;
   co_await store_.truncate(shared);
 }
 
@@ -469,7 +413,6 @@ awaitable<void> basic_node<Env>::start_over() {
   if (!is(phase::following)) co_return;
   role_->promised = role_->successor = {};
   role_->rivals.clear();
-  role_->decided_in = 0;
   core_ = succession(rules(), {}, false);
 }
 

@@ -103,7 +103,8 @@ template <environment Env>
 void basic_node<Env>::expect_members(const std::vector<summary>& answers) {
   expected_.clear();
   for (const summary& each : answers) {
-    if (each.details) expected_.push_back(followers_.seat_for(each.name, each.address, each.details->directory));
+    if (each.details && detail::knows_rules(each))
+      expected_.push_back(followers_.seat_for(each.name, each.address, each.details->directory));
   }
   expected_until_ = saturating_add(env_.now(), options_.request_timeout);
 }

@@ -297,15 +297,16 @@ awaitable<detail::replies> basic_node<Env>::collect_promises(const std::vector<s
   co_return got;
 }
 
-// The promotion that has begun this log's last write has reported the loss of earlier histories already.
+// An earlier promotion may have reported a history already: that of the last write, or this node's own.
 template <environment Env>
 std::string basic_node<Env>::writes_left_with(succession::answers members, bool has_warned) {
   const summary own = own_summary();
+  const epoch_t reported_in = owns_latest() && !own_origin().loss.empty() ? latest().promoted_in() : 0;
   std::string text;
   for (const summary& each : members) {
     if (each.rule == lost_writes::unwanted && !core_.conflict(own, own, each)) continue;
-    if (!succession::diverge(own, own, each) || (!has_warned && each.latest().epoch < own.log.last_write.epoch))
-      continue;
+    const bool is_reported = each.latest().epoch < std::max(own.log.last_write.epoch, reported_in);
+    if (!succession::diverge(own, own, each) || (is_reported && !has_warned)) continue;
     const std::optional<index_t> shared = leaders().last_shared(each.log.leaders);
     text += "; " + each.name + " has other writes";
     text += shared && !each.has_forked ? " after record " + std::to_string(*shared) : ", also before that";
@@ -364,7 +365,6 @@ awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, pr
   if (!order.loss.empty()) order.loss = with_last_write(order.loss) + left;
   const bool is_ordered = &order == promotion_.get();
   if (is_ordered) role_->rivals.clear();
-  if (is_ordered && (!given_up.empty() || (order.forces && !left.empty()))) role_->decided_in = core_.bid().epoch;
   origin from = core_.origin_of_bid();
   if (is_ordered && !(given_up + left).empty()) from.lossy_epoch = core_.bid().epoch;  // so that their holders truncate
   // Until another node has led, the answer of this one's last promotion holds. Only an operator's order adds to it.

@@ -5,18 +5,21 @@
 //   0.3.0       meet(), last_of() and hand_over()           makes a summary of their answers
 //   0.4.0       consult(), without summary::details         leaves those out, and writes no rule
 //
-// A state without state::claim_kind() makes its node one of the second row.
+// A state without state::claim_kind() makes its node one of the second row. A summary's `instance` shows what its
+// sender reads: rules if it is even, and summary_details::in_conflict if it has a mark.
 #pragma once
 
 #include "lockstep/shipping/program.hpp"
 
 namespace lockstep::shipping::detail {
 
+inline constexpr std::uint64_t rivals_mark = 0x52'49'54;
+
 inline std::uint64_t instance_from(std::uint64_t random, bool knows_rules) {
-  return knows_rules ? (random | 4) & ~std::uint64_t{3} : random | 1;
+  return random << 24 | rivals_mark | (knows_rules ? 0 : 1);
 }
 inline bool knows_rules(const summary& node) { return !node.is_legacy() && node.instance % 2 == 0; }
-inline bool reads_rivals(const summary& node) { return !node.is_legacy() && node.instance % 4 == 0; }
+inline bool reads_rivals(const summary& node) { return (node.instance & 0xff'ff'fe) == rivals_mark; }
 
 /// Whether the group of this leader, or of this caller, may have a member that knows no rules.
 inline bool shows_older_member(const summary& node) {
@@ -30,7 +33,7 @@ inline summary answer_for(const summary& caller, summary own) {
     throw error(fault::refused, caller.name + " runs an earlier version, which cannot read the records of " + own.name +
                                     "; upgrade it");
   }
-  own.details.reset();
+  if (!reads_rivals(caller)) own.details.reset();
   return own;
 }
 

@@ -34,7 +34,6 @@ struct role {
 
   /// The members whose writes this node or its leader can never fetch, and their claims. A promotion gives them up.
   shipping::rivals rivals{};
-  epoch_t decided_in = 0;  ///< the epoch of its last promotion that has done so
 };
 
 /// @param last  the end of the node's log.

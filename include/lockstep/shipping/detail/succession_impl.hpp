@@ -54,8 +54,15 @@ inline bool succession::would_lose(const summary& own, const summary& one, const
   return !has_replaced && lacks(own, to, one, one.kept());
 }
 
+// Where two histories diverge, a promotion counts as a write: an operator has chosen that history.
+inline bool succession::is_given_up(const summary& own, const summary& one, const summary& by) const {
+  return is_later(by, one) && by.latest().lossy_epoch() > one.kept().epoch && diverge(own, one, by);
+}
+
 // A confirmed claim makes the records before it acknowledged, so claims count where followers acknowledge.
-inline bool succession::is_better(const summary& own, const summary& one, const summary& than) {
+inline bool succession::is_better(const summary& own, const summary& one, const summary& than) const {
+  if (is_given_up(own, one, than)) return false;
+  if (is_given_up(own, than, one)) return true;
   if (have_rule(one, than) && would_lose(own, one, than) != would_lose(own, than, one))
     return would_lose(own, one, than);
   if (!one.holds() && !than.holds()) return one.log.rank() > than.log.rank() && lacks(own, than, one, one.kept());
@@ -65,22 +72,14 @@ inline bool succession::is_better(const summary& own, const summary& one, const 
   return rank(one) > rank(than);
 }
 
-// Logs are ranked by their writes, so until its next one only `by` knows that the operator has chosen its history.
-inline bool succession::is_given_up(const summary& own, const summary& one, const summary& by) const {
-  return by.leader.by == mandate::decided && is_later(by, one) && diverge(own, one, by);
-}
-
 inline bool succession::conflict(const summary& self, const summary& first, const summary& other) const {
-  const bool is_undecided = have_rule(first, other)
-                                ? would_lose(self, first, other) && would_lose(self, other, first)
-                                : reign(first.log.last_write.epoch) == reign(other.log.last_write.epoch);
-  return is_undecided && diverge(self, first, other) && !is_given_up(self, first, other) &&
-         !is_given_up(self, other, first);
+  if (!diverge(self, first, other) || is_given_up(self, first, other) || is_given_up(self, other, first)) return false;
+  return !have_rule(first, other) || (would_lose(self, first, other) && would_lose(self, other, first));
 }
 
 inline bool succession::has_gone_on(const summary& self, const summary& one, const summary& other) const {
   return one.leader.is_serving && other.is_returning() && is_later(other, one) && diverge(self, one, other) &&
-         (!is_better(self, one, other) || is_given_up(self, one, other));
+         !is_better(self, one, other);
 }
 
 inline bool succession::is_rival(const summary& other, const rivals& known) const {
@@ -108,9 +107,9 @@ inline bool succession::waits_for(const summary& own, const summary& other) cons
          (!other.leader.owns_latest || diverge(own, own, other));
 }
 
-// Of two leaders the later one prevails. One that has taken no write does so only on an operator's word.
+// Of two leaders the later one prevails. One that only lacks writes of the other does so on an operator's word alone.
 inline bool succession::prevails(const summary& own, const summary& other) const {
-  const auto gives_way = [&own](const summary& later, const summary& earlier) {
+  const auto gives_way = [&](const summary& later, const summary& earlier) {
     const bool is_outnumbered = later.leader.by == mandate::alone && earlier.leader.replicated >= later.log.last.index;
     return is_better(own, earlier, later) && (later.leader.by == mandate::none || is_outnumbered);
   };
@@ -133,8 +132,8 @@ inline bool succession::needs_new_epoch(const summary& own, const summary& other
   const bool is_of_this_reign = reign(other.log.last_write.epoch) >= reign(own.latest().epoch);
   const bool cannot_truncate =
       have_rule(own, other) && would_lose(own, other, own) && own.latest().lossy_epoch() <= other.kept().epoch;
-  const bool has_more = is_better(own, other, own) && !is_given_up(own, other, own);
-  if (has_more && (own.leader.by == mandate::none || is_of_this_reign || cannot_truncate)) return true;
+  if (is_better(own, other, own) && (own.leader.by == mandate::none || is_of_this_reign || cannot_truncate))
+    return true;
   if (may_have_leader(other)) return false;
   if (may_follow(other, own.latest()) && other.latest().epoch <= own.latest().epoch) return false;
   const claim& highest = other.highest();
@@ -153,9 +152,7 @@ inline bool succession::has_stepped_down_in_vain(const summary& own, const summa
 inline step succession::met(const summary& self, const summary& other) {
   using to = step::to;
   // The summary by which the other leader has stopped may be newer than any that this one has seen of it.
-  const bool is_stopped_rival = other.is == phase::waiting && other.name != self.name &&
-                                other.log.last_write.epoch == self.latest().epoch &&
-                                self.log.last_write.epoch == self.latest().epoch;
+  const bool is_stopped_rival = other.is == phase::waiting && other.name != self.name && are_of_one_reign(self, other);
   if (phase_ == phase::leading && is_stopped_rival && conflict(self, self, other)) {
     return enter({to::refuse, obstacle::conflict, &other});
   }
@@ -185,10 +182,7 @@ inline step succession::compare_with(const summary& own, const summary& other, c
   if (has_gone_on(own, other, own)) return dispute;
   if (other.is == phase::following ? knows_successor(own, other) : is_later(other, own)) return follow;
   if (conflict(own, own, other) && (other.is != phase::following || other.rule == lost_writes::kept)) return dispute;
-  if (other.leads()) {
-    const bool has_more = is_better(own, other, own) && !is_given_up(own, other, own);
-    return !is_later(own, other) || has_more ? follow : step{to::fence};
-  }
+  if (other.leads()) return !is_later(own, other) || is_better(own, other, own) ? follow : step{to::fence};
   if (other.is_returning() && other.latest().outranks(own.latest())) return follow;  // it will fetch what it lacks
   return {needs_new_epoch(own, other) ? to::fence : to::lead};
 }
@@ -222,7 +216,10 @@ inline step succession::compared(const summary& self, answers others, const riva
   }
   result = prospects(self, others, false);
   is_renewal_ = true;
-  if (result.next == to::fence) return stand(self, others, false);
+  if (result.next == to::fence) {
+    mandate_ = mandate::none;  // no operator has given up the writes that this epoch passes
+    return stand(self, others, false);
+  }
   // A follower may have records that this leader sent and then lost in a crash. It has not acknowledged those.
   const summary& best = best_of(self, others, false);
   const bool lacks_only_tail =
@@ -354,10 +351,7 @@ inline step succession::fenced(const summary& self, answers others) {
   const summary* best = &self;
   for (const summary& each : others) {
     const auto is_overruled = [&](const summary& then) {
-      const summary& own = surveyed_.back();
-      const auto gives_it_up = [&](const summary& by) { return is_given_up(own, then, by); };
-      return then.address == each.address &&
-             ((forces_ && is_disputed(own, own, then)) || std::any_of(surveyed_.begin(), surveyed_.end(), gives_it_up));
+      return forces_ && then.address == each.address && is_disputed(surveyed_.back(), surveyed_.back(), then);
     };
     if (!each.promised.is(bid_) || std::any_of(surveyed_.begin(), surveyed_.end(), is_overruled)) continue;
     if (is_better(self, each, *best)) best = &each;
