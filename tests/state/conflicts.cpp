@@ -52,6 +52,20 @@ struct shipping_conflict : shipping_member {
     world.run_for(10s);
   }
 
+  /// Member 2 leads alone, takes a write, and crashes. Member 1 goes on with two writes, and member 3 returns.
+  void diverge_unseen() {
+    start_all();
+    for (const node_id id : {1U, 3U}) machine(id).crash();
+    ASSERT_THAT(promote(2), HasSubstr("did not answer"));
+    write_at(2);
+    machine(2).crash();
+    restart(1);
+    ASSERT_TRUE(comes_true([this] { return is_ready(1); }));
+    write_at(1, 2);
+    restart(3);
+    ASSERT_TRUE(comes_true([this] { return writes_at(3) == 2; }));
+  }
+
   /// Stops some members, and starts some, in any order.
   void shuffle(std::mt19937& random) {
     for (int left = static_cast<int>(random() % 6); left != 0; --left) {
@@ -158,17 +172,7 @@ TEST_P(conflict_in_one_epoch, a_follower_keeps_its_side_whichever_leaders_are_do
 INSTANTIATE_TEST_SUITE_P(down, conflict_in_one_epoch, testing::Range(0U, 4U));
 
 TEST_F(shipping_conflict, a_follower_that_has_just_returned_learns_of_it) {
-  start_all();
-  machine(3).crash();
-  machine(1).crash();
-  ASSERT_THAT(promote(2), HasSubstr("did not answer"));
-  write_at(2);
-  machine(2).crash();
-  restart(1);
-  ASSERT_TRUE(comes_true([this] { return is_ready(1); }));
-  write_at(1, 2);
-  restart(3);
-  ASSERT_TRUE(comes_true([this] { return writes_at(3) == 2; }));
+  ASSERT_NO_FATAL_FAILURE(diverge_unseen());
   restart(2);
   ASSERT_TRUE(comes_to_say(2, "two histories"));
   world.run_for(3s);
@@ -282,17 +286,8 @@ INSTANTIATE_TEST_SUITE_P(seeds, random_promotions, testing::Range(1U, 101U));
 // --- the manual's limits
 
 struct unknown_leader : shipping_conflict {
-  /// Member 2 has led alone, and is down. Member 1 has gone on, and hands over to member 3.
   void SetUp() override {
-    start_all();
-    for (const node_id id : {1U, 3U}) machine(id).crash();
-    ASSERT_THAT(promote(2), HasSubstr("did not answer"));
-    write_at(2);
-    machine(2).crash();
-    restart(1);
-    ASSERT_TRUE(comes_true([this] { return is_ready(1); }));
-    write_at(1, 2);
-    restart(3);
+    ASSERT_NO_FATAL_FAILURE(diverge_unseen());
     ASSERT_EQ(promote(3), "");
   }
 };

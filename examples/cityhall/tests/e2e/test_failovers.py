@@ -276,6 +276,15 @@ class RandomRun(Test):
 
 
 class Failovers(Test):
+    def diverge(self, old, new):
+        """Each leads while the other is down, and takes a write. The old leader goes on running."""
+        old.kill()
+        new.promote()
+        until(lambda: new.put("of-new"))
+        new.kill()
+        old.start()
+        until(lambda: old.put("of-old"))
+
     def test_a_repeated_promotion_repeats_its_warning(self):
         old, new = Node(self, 1).start("leader"), Node(self, 2)
         new.start(*new.as_replica_of([old]))
@@ -294,12 +303,7 @@ class Failovers(Test):
         old, new = Node(self, 1).start("leader"), Node(self, 2)
         new.start(*new.as_replica_of([old]))
         until(lambda: old.put("both") and new.healthy_role() and new.keys())
-        old.kill()
-        new.promote()
-        until(lambda: new.put("of-new"))
-        new.kill()
-        old.start()
-        until(lambda: old.put("of-old"))
+        self.diverge(old, new)
         new.start()
         until(lambda: "two histories" in old.log.read_text())
         new.kill()
@@ -320,12 +324,7 @@ class Failovers(Test):
             each.start(*each.as_replica_of(nodes))
         until(lambda: old.put("both") and all(each.healthy_role() and each.keys() for each in (new, third)))
         third.kill()
-        old.kill()
-        new.promote()
-        until(lambda: new.put("of-new"))
-        new.kill()
-        old.start()
-        until(lambda: old.put("of-old"))
+        self.diverge(old, new)
         third.start()
         until(lambda: "of-old" in third.keys())
         new.start()
