@@ -46,9 +46,12 @@ awaitable<void> machine::run_member(sim::env& on) {
     read_claim_ = [&node = opened->untyped().node()] {
       const bool is_connected = node.following().is_connected();
       const epoch_t known = std::max(node.latest().epoch, node.successor().epoch);
-      return last_claim{node.latest(), node.store().is_confirmed(), is_connected || !node.counts(),
+      return last_claim{node.latest(),
+                        node.store().is_confirmed(),
+                        is_connected || !node.counts(),
                         is_connected && node.is(shipping::phase::following) && node.role().promised > known,
-                        node.store().snapshots().is_in_step()};
+                        node.store().snapshots().is_in_step(),
+                        node.counts()};
     };
     returns_with = opened->untyped().node().log().last();
   }

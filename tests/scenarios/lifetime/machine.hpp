@@ -48,6 +48,7 @@ class machine final : public life::machine, clerk {
     bool has_met_group = false;   ///< since its start: it follows, or has learned that it does not count
     bool breaks_promise = false;  ///< it follows a leader of an earlier epoch than it has promised
     bool is_of_log = true;        ///< false: of the state, which is being replaced
+    bool counts = true;           ///< false: the seat of its name may be that of an earlier directory
 
     [[nodiscard]] std::size_t min_followers() const { return rule ? rule->now.min_followers : 0; }
   };

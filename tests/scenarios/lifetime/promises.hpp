@@ -397,8 +397,10 @@ class promises {
     if (in_.kind != engine::shipping) return judge(lacking, by);
     // A successor goes by the newest claim that it finds. Without min_followers in that, it warns.
     // A member may have stopped before its last claim was seen. One that replaces its state promises only afterwards.
+    // One that fills a new disk passes claims that name its old directory.
     std::erase_if(lacking, [this](node_id id) {
       const machine::last_claim& seen = at(id).claim();
+      if (files_[id].changed_at != duration() && !seen.counts) return true;
       return !(at(id).is_up() && seen.is_of_log) && at(id).durable.last_epoch() != seen.epoch;
     });
     for (const node_id id : lacking) {
