@@ -240,6 +240,24 @@ TEST_P(service_changes, a_change_of_behaviour_begins_once_all_members_have_it) {
   expect_no_divergence();
 }
 
+TEST_P(service_changes, slow_disks_under_writes_drop_the_log_before_an_upgrade) {
+  if (is_raft()) GTEST_SKIP() << "its new members begin with a snapshot, so it keeps the log";
+  start<charged<0>>();
+  start<charged<1>>({1, 2});
+  const auto has_first_segment = [this](node_id id) {
+    const auto is_first = [](const std::string& path) { return path.ends_with(log_files::segment_name(1)); };
+    return std::ranges::any_of(group.member(id).storage.files(), is_first);
+  };
+  for (const node_id id : {1U, 2U, 3U}) {
+    ASSERT_TRUE(has_first_segment(id));
+    group.member(id).disk_time.least = 60ms;
+  }
+  auto client = client_of<charged<0>>();
+  with_engine<charged<1>>([this]<class Chosen>(Chosen) { group.run_version<Chosen>(3); });
+  for (int left = 200; left != 0; --left) (void)get(client.apply(v1::deposit{"ann", 10}));
+  for (const node_id id : {1U, 2U, 3U}) EXPECT_FALSE(has_first_segment(id)) << id;
+}
+
 TEST_P(service_changes, a_request_inserted_into_the_list_is_refused) {
   expect_refusal_at_start<service<bank_with<v1::deposit>, v2::fee, v1::deposit>>(
       "deposit is request 1 here, but request 0 there");

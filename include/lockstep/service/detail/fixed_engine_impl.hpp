@@ -174,11 +174,15 @@ awaitable<void> fixed_engine<Env>::seal_upgrade() {
   index_t sealed = 0;
   try {
     sealed = co_await lockstep::detail::seal_log(log());
-    while (log().rewinds() == rewinds && snapshots().at().index < sealed) {
+    // A snapshot shows before it is durable. Beginning again then would only ask for another one.
+    while (log().rewinds() == rewinds) {
+      if (snapshots().at().index >= sealed) {
+        const bool has_dropped = co_await snapshots().drop_covered();
+        if (has_dropped) break;
+      }
       (void)snapshots().request(sealed);
       co_await sleep_for(env_, poll_period);
     }
-    (void)co_await snapshots().drop_covered();
   } catch (const system_error& error) {  // the member reports its disk's errors
     if (is_cancelled(error.code())) throw;
   }
