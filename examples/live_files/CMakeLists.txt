@@ -1,6 +1,7 @@
 # What needs no environment.
 add_library(live_files STATIC acl.cpp content_hash.cpp history.cpp ignore.cpp machine.cpp moment.cpp placing.cpp
-                              posix_folder.cpp proposer.cpp reading.cpp recent_contents.cpp seen.cpp store.cpp tree.cpp)
+                              posix_folder.cpp proposer.cpp reading.cpp recent_contents.cpp seen.cpp store.cpp tree.cpp
+                              watch_table.cpp)
 target_link_libraries(live_files PUBLIC lockstep_examples_common)
 lockstep_join_files(live_files)
 

@@ -1,38 +1,32 @@
 // watcher: reports the paths of a folder for which inotify has events. These are only hints to examine the paths.
 #pragma once
 
-#include "live_files/hint.hpp"
+#include "live_files/watch_table.hpp"
 
 #include <lockstep/async/asio_compat.hpp>
 
 #include <asio/posix/stream_descriptor.hpp>
 
 #include <functional>
-#include <map>
 #include <optional>
 #include <string>
-
-#include <sys/types.h>
-
-struct inotify_event;
 
 namespace lockstep::live_files {
 
 /// Thread safety: none.
 class watcher {
  public:
-  using listener = std::function<void(const std::string& path, hint what)>;
-
   static constexpr const char* too_few_watches =
       "too few watches for all folders: looking at them every 2 s; more: sysctl fs.inotify.max_user_watches=1048576 "
       "fs.inotify.max_user_instances=1024";
 
   /// @param tell  called with each path. @param lost  called when the system has dropped some.
-  watcher(const asio::any_io_executor& executor, std::string root, listener tell, std::function<void()> lost);
+  watcher(const asio::any_io_executor& executor, std::string root, watch_table::listener tell,
+          std::function<void()> lost);
   watcher(const watcher&) = delete;
 
   /// Starts to watch one folder. "" is the root.
-  void add(const std::string& path);
+  void add(const std::string& path) { table_.add(path); }
   /// Runs until it is cancelled.
   awaitable<void> run();
 
@@ -40,17 +34,13 @@ class watcher {
   [[nodiscard]] bool is_incomplete() const noexcept { return is_incomplete_; }
 
  private:
-  void hear(const inotify_event& event);
-  [[nodiscard]] hint hint_of(const inotify_event& event, const std::string& path) const;
-  [[nodiscard]] std::optional<mode_t> mode_of(const std::string& path) const;
-  void forget(const std::string& path);
+  int add_watch(const std::string& path);
+  [[nodiscard]] std::optional<item_kind> kind_of(const std::string& path) const;
 
   const std::string root_;
-  const listener tell_;
   const std::function<void()> lost_;
   asio::posix::stream_descriptor events_;
-  std::map<int, std::string> paths_;  // by watch
-  std::map<std::string, int> watches_;
+  watch_table table_;
   bool is_incomplete_ = false;
 };
 
