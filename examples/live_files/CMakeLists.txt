@@ -18,7 +18,8 @@ add_executable(live_ctl ctl_copy.cpp ctl_history.cpp ctl_status.cpp live_ctl.cpp
 target_link_libraries(live_ctl PRIVATE live_files lockstep_examples_members)
 lockstep_join_files(live_ctl)
 
-add_executable(simulated_files ${replica} simulation/memory_disk.cpp simulation/simulated_files.cpp)
+set(simulation simulation/links.cpp simulation/memory_disk.cpp simulation/simulated_files.cpp)
+add_executable(simulated_files ${replica} ${simulation})
 target_compile_definitions(simulated_files PRIVATE LOCKSTEP_SIMULATED)
 target_link_libraries(simulated_files PRIVATE live_files lockstep_compiled_sim_raft)
 lockstep_optimize_for_tests(simulated_files)
@@ -30,8 +31,7 @@ lockstep_join_files(simulated_files)
 # The same with the bug of tests/mutants/live_files.mutants. `./dev release` expects it to fail.
 if(LOCKSTEP_BUILD_TESTS)
   list(TRANSFORM replica REPLACE "^doubts.cpp$" "${lockstep_hooked}/examples/live_files/doubts.cpp")
-  add_executable(simulated_files_mutant EXCLUDE_FROM_ALL ${replica} simulation/memory_disk.cpp
-                                        simulation/simulated_files.cpp)
+  add_executable(simulated_files_mutant EXCLUDE_FROM_ALL ${replica} ${simulation})
   set_target_properties(simulated_files_mutant PROPERTIES EXPORT_COMPILE_COMMANDS OFF)
   target_compile_definitions(simulated_files_mutant PRIVATE LOCKSTEP_SIMULATED)
   target_compile_options(simulated_files_mutant PRIVATE -O0 -w)  # the copy has a pragma for headers

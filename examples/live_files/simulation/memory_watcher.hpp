@@ -1,8 +1,7 @@
-// memory_watcher: takes the place of the watcher, with the gaps of inotify. A folder raises no event until the scanner
-// asks for a watch, or after it has moved, and a busy node reads its events late.
+// memory_watcher: takes the place of inotify below the watch_table. A busy node reads its events late.
 #pragma once
 
-#include "live_files/simulation/memory_disk.hpp"
+#include "live_files/watch_table.hpp"
 #include "live_files/workspace.hpp"
 
 #include <map>
@@ -12,59 +11,59 @@ namespace lockstep::live_files {
 
 class memory_watcher {
  public:
-  /// @param of, disk  outlive it.
-  memory_watcher(workspace& of, memory_disk& disk) : of_(of), disk_(disk), raised_(of.on) {
-    of_.watch = std::bind_front(&memory_watcher::add, this);
-    disk_.on_folder = [this](const std::string& path) { raise(path, hint::unknown); };
+  /// @param of, longest_delay  outlive it.
+  memory_watcher(workspace& of, const duration& longest_delay)
+      : of_(of),
+        longest_delay_(longest_delay),
+        raised_(of.on),
+        table_({std::bind_front(&memory_watcher::add_watch, this),
+                [this](int watch) { std::erase_if(watches_, [watch](auto& each) { return each.second == watch; }); },
+                [this](const std::string& path) {
+                  const std::optional<stamp> is = of_.users.look(path);
+                  return is ? std::optional(is->kind) : std::nullopt;
+                }},
+               of.look_at) {
+    of_.watch = std::bind_front(&watch_table::add, &table_);
   }
   memory_watcher(const memory_watcher&) = delete;
-  ~memory_watcher() { disk_.on_folder = nullptr; }
 
-  /// @param what  hint::unknown: a folder has come or gone there.
-  void raise(const std::string& path, hint what) {
-    const std::optional<stamp> above = of_.users.look(parent_of(path));
-    if (path.empty() || !above || !paths_.contains(above->inode)) return;
-    unread_.push_back({above->inode, path.substr(path.rfind('/') + 1), what});
+  /// Takes an event of memory_disk.
+  void raise(std::uint64_t above, const std::string& path, std::uint32_t mask) {
+    const auto watch = watches_.find(above);
+    if (watch == watches_.end()) return;
+    unread_.push_back({watch->second, mask, path.substr(path.rfind('/') + 1)});
     raised_.ring();
   }
   [[nodiscard]] bool has_unread() const noexcept { return !unread_.empty(); }
 
   /// Runs until it is cancelled.
   awaitable<void> run() {
-    constexpr std::uint64_t longest_delay_ns = 500'000'000;
     for (;;) {
       while (unread_.empty()) co_await raised_.wait(time_point::max());
-      const duration delay(longest_delay_ns >> (of_.on.in.random() % 16));
+      const duration delay(longest_delay_.count() >> (of_.on.in.random() % 16));
       co_await sleep_for(of_.on.in, delay);
-      for (const event& each : std::exchange(unread_, {})) hear(each);
+      for (const event& each : std::exchange(unread_, {})) table_.hear(each.watch, each.mask, each.name);
     }
   }
 
  private:
   struct event {
-    std::uint64_t folder;  // its inode
+    int watch;
+    std::uint32_t mask;
     std::string name;
-    hint what;
   };
 
-  void add(const std::string& path) {
-    std::erase_if(paths_, [&](const auto& each) { return each.second == path; });
-    paths_[of_.users.look(path).value().inode] = path;
-  }
-
-  void hear(const event& one) {
-    const auto above = paths_.find(one.folder);
-    if (above == paths_.end()) return;
-    const std::string path = join_path(above->second, one.name);
-    if (one.what != hint::unknown) return of_.look_at(path, one.what);
-    std::erase_if(paths_, [&](const auto& each) { return is_within(each.second, path); });
-    of_.look_at(path, of_.users.look(path) ? hint::unknown : hint::gone);
+  int add_watch(const std::string& path) {
+    const std::optional<stamp> is = of_.users.look(path);
+    return is && is->kind == item_kind::folder ? watches_.try_emplace(is->inode, ++last_watch_).first->second : -1;
   }
 
   workspace& of_;
-  memory_disk& disk_;
+  const duration& longest_delay_;
   bell raised_;
-  std::map<std::uint64_t, std::string> paths_;  // of the watched folders, by inode
+  watch_table table_;
+  std::map<std::uint64_t, int> watches_;  // by the folder's inode
+  int last_watch_ = 0;
   std::vector<event> unread_;
 };
 

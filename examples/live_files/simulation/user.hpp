@@ -2,59 +2,26 @@
 #pragma once
 
 #include "live_files/content_hash.hpp"
-#include "live_files/hint.hpp"
-#include "live_files/reading.hpp"
+#include "live_files/simulation/ledger.hpp"
 #include "live_files/simulation/memory_disk.hpp"
 
 #include <lockstep/sim/random.hpp>
 
+#include <algorithm>
+#include <array>
 #include <functional>
 #include <map>
 #include <set>
 
 namespace lockstep::live_files {
 
-/// Everything at and below `path`, with hashes.
-inline tree::items items_in(const folder& of, const std::string& path = "") {
-  tree::items all;
-  if (const std::optional<stamp> is = of.look(path); is && !path.empty()) {
-    item& one = all[path] = item_of(*is);
-    if (is->kind == item_kind::file) one.hash = hash_at_once(*of.open(path));
-    if (is->kind == item_kind::link) one.target = of.target_of(path);
-  }
-  for (const std::string& name : of.list(path)) all.merge(items_in(of, join_path(path, name)));
-  return all;
-}
-
-/// The contents of `all` that are not in `now`.
-inline std::set<content_hash> missing_from(const folder& now, const tree::items& all) {
-  std::set<content_hash> missing;
-  for (const auto& [path, each] : all) missing.insert(each.hash);
-  for (const auto& [path, each] : items_in(now)) missing.erase(each.hash);
-  return missing;
-}
-
-/// The contents of which `now` has fewer copies than `all`.
-inline std::set<content_hash> thinned_out_in(const folder& now, const tree::items& all) {
-  std::multiset<content_hash> missing;
-  for (const auto& [path, each] : all) missing.insert(each.hash);
-  for (const auto& [path, each] : items_in(now)) (void)missing.extract(each.hash);
-  return {missing.begin(), missing.end()};
-}
-
-struct ledger {
-  std::map<content_hash, std::string> saved;  ///< each text, and where it was saved
-  std::set<content_hash> given_up;            ///< overwritten or deleted by a user
-  std::set<content_hash> discarded;           ///< lost with a replaced folder, which is no deletion
-  std::multiset<content_hash> outside;        ///< moved out of a folder, and not put back
-  std::set<content_hash> cut_off;             ///< taken from a folder by a power loss
-};
-
 class user {
  public:
-  /// @param tell  raises the event of a change. The disk raises those of a folder's arrival and departure.
-  user(memory_disk& on, ledger& notes, sim::random_stream random, std::function<void(const std::string&, hint)> tell)
-      : disk_(on), folder_(on.users()), ledger_(notes), random_(random), tell_(std::move(tell)) {}
+  user(memory_disk& on, ledger& notes, sim::random_stream random)
+      : disk_(on), folder_(on.users()), ledger_(notes), random_(random) {}
+
+  /// Whether users work at this path. They leave the workers' folders alone.
+  static bool works_at(const std::string& path) { return std::ranges::count(names, top_of(path)) != 0; }
 
   /// @return what it did. Many operations fail, and change nothing.
   std::string do_something() try {
@@ -64,7 +31,7 @@ class user {
       case 1:
       case 2: return rename(path, some_path());
       case 3: folder_.make_link(path, "elsewhere"); break;
-      case 4: chmod(path); break;
+      case 4: change_attributes(path); break;
       case 5: folder_.make_folder(path); break;
       case 6: folder_.make_folder(path); return save(join_path(path, "a"));
       case 7: return keep_open(path);
@@ -78,8 +45,8 @@ class user {
       case 15: return retag(some_file(), path);
       default: return save(path);
     }
-    tell(path, hint::found);
-    return "makes or chmods " + path;
+    note_edit(path);
+    return "makes, chmods or touches " + path;
   } catch (const std::system_error&) {
     return "";
   }
@@ -96,8 +63,8 @@ class user {
     const file_ptr file = folder_.create(path);
     file->resize(0);
     file->write(0, as_bytes(text));
-    tell(path, hint::written);
-    return "saves " + (ledger_.saved[hash_of(as_bytes(text))] = name + " at " + path);
+    note_edit(path);
+    return "saves " + note_text(*file, name, path);
   } catch (const std::system_error&) {
     return "";
   }
@@ -105,7 +72,7 @@ class user {
   std::string remove(const std::string& path) {
     for (const std::string& name : folder_.list(path)) remove(join_path(path, name));
     give_up(path);
-    if (!erase(path)) tell(path, hint::gone);
+    if (!erase(path)) note_edit(path);
     return "removes " + path;
   }
 
@@ -116,8 +83,9 @@ class user {
     close();
     moved_out_.emplace(path, hash_at_once(*folder_.open(path)));
     ledger_.outside.insert(moved_out_->second);
+    ledger_.moved.insert(moved_out_->second);
     (void)folder_.move(path, disk_.outside(), "file", move_mode::replace);
-    tell(path, hint::gone);
+    note_edit(path);
     return "moves out " + path;
   }
 
@@ -129,17 +97,16 @@ class user {
     if (disk_.outside().move("file", folder_, path, move_mode::no_replace)) return "";
     ledger_.outside.erase(ledger_.outside.find(hash));
     returned_.insert(hash);
-    tell(path, hint::found);
+    note_edit(path);
     return "puts back " + path;
   }
 
-  void close() {
-    if (const file_ptr file = std::exchange(open_, nullptr)) tell_(disk_.path_of(*file), hint::written);
-  }
+  void close() { open_ = nullptr; }
 
   void take_backup() {
     backup_.clear();
     for (const auto& [path, is] : items_in(folder_)) {
+      if (!works_at(path)) continue;
       backup_[path] = {is, is.kind == item_kind::file ? read_start(*folder_.open(path), is.size) : ""};
     }
   }
@@ -162,7 +129,8 @@ class user {
       if (old && (old->kind != is.kind || is.kind == item_kind::folder)) continue;
       if (folder_.look(parent_of(path)).value_or(stamp()).kind != item_kind::folder) continue;
       give_up(path);
-      if (!is_new_folder) tell(path, hint::written);
+      ledger_.moved.insert(is.hash);
+      if (!is_new_folder) note_edit(path);
       (void)folder_.erase(path);
       if (is.kind == item_kind::folder) folder_.make_folder(path);
       if (is.kind == item_kind::link) folder_.make_link(path, is.target);
@@ -174,12 +142,19 @@ class user {
   }
 
  private:
+  static constexpr std::array<std::string_view, 4> names{"a", "ab", "c.txt", "d"};
+
   /// A user who edits a path gives up what this node had there before a backup.
-  void tell(const std::string& path, hint what) {
+  void note_edit(const std::string& path) {
     for (const auto& [was_at, hash] : discarded_) {
       if (is_within(was_at, path)) ledger_.given_up.insert(hash);
     }
-    tell_(path, what);
+  }
+  const std::string& note_text(const open_file& file, const std::string& name, const std::string& path) {
+    const content_hash hash = hash_at_once(file);
+    if (const auto before = last_given_up_.find(path); before != last_given_up_.end())
+      ledger_.successor_of[hash] = before->second;
+    return ledger_.saved[hash] = name + " at " + path;
   }
   std::string keep_open(const std::string& path) {
     close();
@@ -190,11 +165,12 @@ class user {
   std::string append() {
     if (!open_) return "";
     const std::string name = "text " + std::to_string(1000 + ledger_.saved.size());
-    const std::string path = disk_.path_of(*open_);
+    const std::string path = memory_disk::path_of(*open_);
     ledger_.given_up.insert(hash_at_once(*open_));
+    if (!path.empty()) give_up(path);
     open_->write(open_->look().size, as_bytes(name));
-    if (!path.empty()) tell(path, hint::growing);
-    return "appends " + (ledger_.saved[hash_at_once(*open_)] = name + " at " + path);
+    if (!path.empty()) note_edit(path);
+    return "appends " + note_text(*open_, name, path);
   }
   /// Replaces a file by a copy with the same time, as gzip and gunzip do.
   std::string recreate(const std::string& path) {
@@ -204,7 +180,8 @@ class user {
     const std::string content = read_start(*old, old->look().size);
     folder_.create(path)->write(0, as_bytes(content));
     folder_.set_attributes(path, item_of(old->look()));
-    tell(path, hint::written);
+    ledger_.moved.insert(hash_at_once(*old));
+    note_edit(path);
     return "recreates " + path;
   }
   /// Changes a file but not its size and time, and renames it, as a tag editor does.
@@ -216,42 +193,47 @@ class user {
     constexpr std::int64_t reaction_ns = 20'000'000;
     if (was.size < name.size() || disk_.now_ns() < was.changed_ns + reaction_ns) return "";
     give_up(path);
-    file->write(was.size - name.size(), as_bytes(name));
+    folder_.create(path)->write(was.size - name.size(), as_bytes(name));
     folder_.set_attributes(path, item_of(was));
-    tell(path, hint::written);
-    const std::string& text = ledger_.saved[hash_at_once(*file)] = name + " at " + path;
+    note_edit(path);
+    const std::string& text = note_text(*file, name, path);
     return "tags " + text + "; " + rename(path, to);
   }
   std::error_code erase(const std::string& path) {
-    if (open_ && disk_.path_of(*open_) == path) open_ = nullptr;
+    if (open_ && memory_disk::path_of(*open_) == path) open_ = nullptr;
     return folder_.erase(path);
   }
 
   std::string some_path() {
-    constexpr const char* names[] = {"a", "ab", "c.txt", "d"};
-    std::string path = names[random_.below(4)];
-    while (random_.chance(0.35)) path = join_path(path, names[random_.below(4)]);
+    std::string path;
+    while (path.empty() || random_.chance(0.35)) path = join_path(path, std::string(names[random_.below(4)]));
     return path;
   }
   /// Descends at random. @return empty if that does not end at a file.
   std::string some_file() {
     std::string path;
-    for (auto names = folder_.list(path); !names.empty(); names = folder_.list(path))
-      path = join_path(path, names[random_.below(names.size())]);
+    std::vector<std::string> found = folder_.list(path);
+    std::erase_if(found, std::not_fn(&user::works_at));
+    for (; !found.empty(); found = folder_.list(path)) path = join_path(path, found[random_.below(found.size())]);
     return folder_.open(path) ? path : "";
   }
   void give_up(const std::string& path) {
-    for (const auto& [below, each] : items_in(folder_, path)) ledger_.given_up.insert(each.hash);
+    for (const auto& [below, each] : items_in(folder_, path)) {
+      ledger_.given_up.insert(each.hash);
+      ledger_.given_up_at.emplace(each.hash, below);
+      last_given_up_[below] = each.hash;
+    }
   }
   std::string rename(const std::string& from, const std::string& to) {
     if (folder_.move(from, folder_, to, move_mode::no_replace)) return "";
-    tell_(from, hint::gone);
-    tell(to, hint::found);
+    for (const auto& [below, each] : items_in(folder_, to)) ledger_.moved.insert(each.hash);
+    note_edit(to);
     return "renames " + from + " to " + to;
   }
-  void chmod(const std::string& path) {
+  void change_attributes(const std::string& path) {
     item as = item_of(folder_.look(path).value_or(stamp()));
-    as.mode ^= 0040;
+    if (random_.chance(0.7)) as.mode ^= 0040;
+    if (random_.chance(0.5)) as.modified_ns = disk_.now_ns();
     folder_.set_attributes(path, as);
   }
 
@@ -259,7 +241,7 @@ class user {
   folder& folder_;
   ledger& ledger_;
   sim::random_stream random_;
-  const std::function<void(const std::string&, hint)> tell_;
+  std::map<std::string, content_hash> last_given_up_;
   file_ptr open_;
   std::optional<std::pair<std::string, content_hash>> moved_out_;
   std::set<content_hash> returned_;

@@ -1,0 +1,177 @@
+// group: the sites of one run with their users, and what a scenario can do to them.
+#pragma once
+
+#include "live_files/simulation/checker.hpp"
+#include "live_files/simulation/user.hpp"
+#include "live_files/simulation/worker.hpp"
+
+#include <sys/inotify.h>
+
+namespace lockstep::live_files {
+
+struct workplace : site {
+  std::optional<user> editor;
+  std::deque<worker> workers;
+  bool is_user_acting = false;
+  duration full_until{0};
+};
+
+enum class ending : std::uint8_t { stop, kill, power_loss };
+
+class group {
+ public:
+  /// @param run  outlives the nodes, which this outlives.
+  explicit group(sim::simulation& run) : check(run), run_(run), random_(run.random("group")) {}
+  ~group() {
+    for (workplace& each : sites) each.disk.on_event = nullptr;
+  }
+
+  checker check;
+  std::deque<workplace> sites;
+  std::vector<site*> members;
+  /// Called when a node has changed its folder.
+  std::function<void(workplace&)> on_nodes_change = [](workplace&) {};
+
+  /// The caller adds it to `members` when the group does.
+  workplace& add_site() {
+    workplace& at = sites.emplace_back();
+    at.id = static_cast<node_id>(sites.size());
+    const std::string name = "n" + std::to_string(at.id);
+    at.editor.emplace(at.disk, check.texts, run_.random("user of " + name));
+    at.disk.now_ns = [this, &at] { return (sim::wall_begin + now() + at.computer->clock.wall_offset).count(); };
+    at.disk.is_full = [this, &at] { return now() < at.full_until; };
+    at.disk.on_event = std::bind_front(&group::hear, this, std::ref(at));
+    at.computer = &run_.add(name, [&at](sim::env& env) { return take_part(env, at); });
+    return at;
+  }
+  workplace& any_member() { return sites[members[random_.below(members.size())]->id - 1]; }
+  workplace& other_member(const site& than) {
+    for (;;) {
+      if (workplace& drawn = any_member(); &drawn != &than) return drawn;
+    }
+  }
+  [[nodiscard]] const machine& files() const { return members.front()->running->space().files; }
+  [[nodiscard]] duration now() const { return run_.in().elapsed(); }
+
+  /// Lets a user work. @param work  returns a line for the timeline.
+  void act(workplace& at, const std::function<std::string()>& work) {
+    const bool was_acting = std::exchange(at.is_user_acting, true);
+    note(at, work());
+    at.is_user_acting = was_acting;
+  }
+
+  /// The node starts again within half a second.
+  void interrupt(workplace& at, ending how) {
+    if (!at.running || at.computer->paused()) return;
+    if (how == ending::stop) {
+      note(at, "stops its node");
+      return at.tasks->cancel();
+    }
+    if (how == ending::kill) at.computer->crash();
+    if (how == ending::power_loss) {
+      cut_power_of_folder(at);
+      at.computer->lose_power(sim::power_cut::seeded(random_()));
+    }
+    run_.in().at(now() + duration(random_.below(500'000'000)), [&at, lives = at.computer->lives()] {
+      if (at.computer->lives() == lives) at.computer->start();
+    });
+  }
+
+  void cut_power_of_folder(workplace& at) {
+    close_files(at);
+    const tree::items in_folder = items_in(at.disk.users());
+    at.disk.lose_power(random_);
+    // A copy at another path does not save the text: the group may have replaced that one already.
+    check.texts.cut_off.merge(thinned_out_in(at.disk.users(), in_folder));
+    check.on_setback(at.id);
+  }
+
+  static void close_files(workplace& at) {
+    at.editor->close();
+    for (worker& each : at.workers) each.stop();
+  }
+
+  /// Asks a running member for the change, and does not wait.
+  void change_members(const raft::change& wanted) {
+    workplace& at = any_member();
+    if (at.running && !at.computer->paused()) at.tasks->spawn(ask_for(*at.running, wanted));
+  }
+  void await_change(const raft::change& wanted) {
+    for (const duration deadline = now() + std::chrono::seconds(120); has_changed_ != wanted;) {
+      run_.require(now() < deadline, "the members do not change");
+      change_members(wanted);
+      (void)run_.in().run_until([&] { return has_changed_ == wanted; }, std::chrono::seconds(2));
+    }
+  }
+
+  /// Waits until the group has the user's edits.
+  void await_sent(const site& at) {
+    const auto is_sent = [&] { return at.running && !at.watching->has_unread() && at.running->to_send() == 0; };
+    run_.require(run_.in().run_until(is_sent, std::chrono::seconds(60)), at.computer->name + " does not send");
+  }
+
+  /// Waits until nothing is under way, and requires equal folders.
+  void settle() {
+    const duration deadline = now() + std::chrono::seconds(300);
+    while (unfinished() && now() < deadline) run_.in().run_for(std::chrono::milliseconds(20));
+    if (members.front()->running) note_history();
+    sim::simulation::require(unfinished());
+    check.check_folders(members);
+  }
+
+ private:
+  awaitable<void> ask_for(replica& at, raft::change wanted) {
+    const raft::group_answer done = co_await at.member().change(wanted, std::chrono::seconds(2));
+    if (done.ok()) has_changed_ = wanted;
+  }
+
+  void hear(workplace& at, std::uint64_t above, const std::string& path, std::uint32_t mask) {
+    if (at.running) at.watching->raise(above, path, mask);
+    if (mask == IN_CLOSE_WRITE) return;
+    if (at.is_user_acting) return check.on_users_change(at.id, path);
+    if ((mask & (IN_MOVED_FROM | IN_MOVED_TO)) != 0)
+      note(at, ((mask & IN_MOVED_TO) != 0 ? "its node places " : "its node takes away ") + path);
+    check.on_nodes_change(at.id, path);
+    on_nodes_change(at);
+  }
+
+  void note(const site& at, const std::string& text) {
+    if (!run_.in().keep_timeline || text.empty()) return;
+    sim::timeline_entry entry;
+    entry.node = at.computer->name;
+    entry.kind = "note";
+    entry.text = text;
+    run_.in().note(std::move(entry));
+  }
+
+  void note_history() {
+    for (const event& each : files().past().all()) {
+      if (each.index <= noted_) continue;
+      const auto text = each.after ? check.texts.saved.find(each.after->hash) : check.texts.saved.end();
+      note(sites[each.author - 1], "record " + std::to_string(each.index) + (each.after ? " puts " : " removes ") +
+                                       each.path + (text == check.texts.saved.end() ? "" : ": " + text->second));
+    }
+    noted_ = members.front()->running->space().on.applied();
+  }
+
+  [[nodiscard]] std::optional<std::string> unfinished() const {
+    for (const site* const each : members) {
+      const std::string& name = each->computer->name;
+      if (!each->running) return name + " does not run: " + each->computer->failure_text();
+      for (const auto& [path, why] : each->running->skipped()) return name + " skips " + path + ": " + why;
+      if (each->watching->has_unread()) return name + " has events to read";
+      if (each->running->to_send() != 0) return name + " has paths to send";
+      if (each->running->incoming().waiting() != 0) return name + " has paths to place";
+      if (each->running->space().on.applied() != members.front()->running->space().on.applied())
+        return name + " is behind";
+    }
+    return std::nullopt;
+  }
+
+  sim::simulation& run_;
+  sim::random_stream random_;
+  raft::change has_changed_;
+  index_t noted_ = 0;  // the timeline has the records up to this one
+};
+
+}  // namespace lockstep::live_files
