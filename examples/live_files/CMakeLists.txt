@@ -1,7 +1,7 @@
 # What needs no environment.
-add_library(live_files STATIC acl.cpp content_hash.cpp history.cpp ignore.cpp machine.cpp moment.cpp placing.cpp
-                              posix_folder.cpp proposer.cpp reading.cpp recent_contents.cpp seen.cpp store.cpp tree.cpp
-                              watch_table.cpp)
+add_library(live_files STATIC acl.cpp content_hash.cpp deletions.cpp history.cpp ignore.cpp machine.cpp merge.cpp
+                              moment.cpp old_records.cpp placing.cpp posix_folder.cpp proposer.cpp reading.cpp
+                              recent_contents.cpp seen.cpp store.cpp tree.cpp unfinished.cpp watch_table.cpp)
 target_link_libraries(live_files PUBLIC lockstep_examples_common)
 lockstep_join_files(live_files)
 
@@ -30,7 +30,7 @@ lockstep_join_files(simulated_files)
 
 # The same with the bug of tests/mutants/live_files.mutants. `./dev release` expects it to fail.
 if(LOCKSTEP_BUILD_TESTS)
-  list(TRANSFORM replica REPLACE "^doubts.cpp$" "${lockstep_hooked}/examples/live_files/doubts.cpp")
+  list(TRANSFORM replica REPLACE "^outbox.cpp$" "${lockstep_hooked}/examples/live_files/outbox.cpp")
   add_executable(simulated_files_mutant EXCLUDE_FROM_ALL ${replica} ${simulation})
   set_target_properties(simulated_files_mutant PROPERTIES EXPORT_COMPILE_COMMANDS OFF)
   target_compile_definitions(simulated_files_mutant PRIVATE LOCKSTEP_SIMULATED)

@@ -71,12 +71,13 @@ std::string describe(const json& one) {
   return text;
 }
 
-/// All nodes have the same conflicts, so those of the most current one are listed.
-std::string describe_conflicts(const json& all) {
+/// All nodes have the same conflicts and deletions, so those of the most current one are listed.
+std::string describe_tree(const json& all) {
   const json& newest =
       *std::ranges::max_element(all, {}, [](const json& each) { return each.value("applied", index_t{0}); });
   const json listed = newest.value("conflicts", json::array());
-  std::string text;
+  std::string text = newest.value("mass_deletion", "");
+  if (!text.empty()) text += "\n";
   for (const json& path : listed) text += "conflict: " + path.get<std::string>() + "\n";
   if (const std::size_t more = newest.value("conflict_count", listed.size()) - listed.size())
     text += fmt::format("and {} more conflicts\n", more);
@@ -134,7 +135,7 @@ awaitable<void> show_status(real::env& env, const ctl_command& command, exit_cod
   code = is_any ? exit_code::ok : exit_code::unreachable;
   if (command.format == output_format::json) co_return write_out(all.dump(2) + "\n");
   for (const json& each : all) write_out(describe(each));
-  write_out(describe_conflicts(all));
+  write_out(describe_tree(all));
 }
 
 /// Every node reads its whole folder.

@@ -58,7 +58,7 @@ void move_stage(const fs::path& from, const fs::path& to) {
 void hide_from_other_users(const std::string& state) {
   for (const char* const name : {"/raft", "/seen"})
     fs::permissions(examples::open_data_directory(state + name).path, fs::perms::owner_all);
-  const std::set<fs::path> own{file_paths::lock, "raft", "seen", "stage", "history"};
+  const std::set<fs::path> own{file_paths::lock, "raft", "seen", "seen.reserve", "stage", "history"};
   for (const fs::directory_entry& each : fs::directory_iterator(state)) {
     if (!own.contains(each.path().filename())) return;  // others use this directory too
   }

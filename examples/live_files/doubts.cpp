@@ -6,15 +6,16 @@ namespace {
 constexpr const char* marker = "stage/restored";
 
 /// Whether a file was moved here from the former folder. An inode number alone may have been reused.
-bool is_same_inode(const stamp& was, const stamp& is) {
+bool was_moved_here(const stamp& was, const stamp& is) {
   return was.is_same_file(is) || (was.inode == is.inode && was.born_ns == is.born_ns && is.born_ns != 0);
 }
 
 }  // namespace
 
 awaitable<void> doubts::check_folder() {
+  noted_up_to_ = of_.known.upto();
   is_replaced_ = of_.state.look(marker).has_value();
-  if (of_.known.all().empty()) co_return;
+  if (of_.known.all().empty() && of_.known.notes().empty()) co_return;
   if (!of_.known.describes(of_.users)) {
     co_await mark_replaced("not the folder that it was");
   } else if (of_.users.list("").empty()) {
@@ -45,8 +46,8 @@ void doubts::finish() {
   if (!of_.state.look(marker) || !of_.state.erase(marker)) is_replaced_ = false;
 }
 
-/// The node may have stopped before it noted a change of its own. If the former item is there nevertheless, it is not
-/// merely behind the group: a user or a power loss has put it back.
+/// A journal from a backup lacks the node's later changes. If the former item is there nevertheless, and has been moved
+/// since, it is not merely behind the group: a user has put it back.
 void doubts::check_own_changes() {
   for (const event& each : of_.files.past().all()) {
     const known_item* const known = each.author == of_.options.id ? of_.known.find(each.path) : nullptr;
@@ -54,6 +55,7 @@ void doubts::check_own_changes() {
     if (!each.before || (each.after && each.after->has_content_of(*each.before))) continue;
     try {
       const std::optional<stamp> disk = of_.users.look(each.path);
+      if (disk == known->disk) continue;
       const bool may_return = !disk && !each.after;  // the node would then remove it, as for another node's deletion
       if (!may_return && !disk.value_or(stamp()).is_same_file(known->disk)) continue;
       of_.known.erase(each.path);
@@ -64,14 +66,30 @@ void doubts::check_own_changes() {
   }
 }
 
+/// A release up to 0.4.0 could stop before it had noted its last changes. A user's next edit was made from those.
+void doubts::adopt_unnoted_changes() {
+  for (const event& each : of_.files.past().all()) {
+    const known_item* const known = of_.known.find(each.path);
+    const bool is_unnoted = known ? known->version != 0 && known->version < each.index : each.index > noted_up_to_;
+    if (each.author != of_.options.id || !each.after || !is_unnoted || original_of(each.path) != each.path) continue;
+    const file_ptr file = of_.open_if_readable(each.path);
+    if (!file || (known && file->look().is_same_file(known->disk))) continue;
+    const item& sent = *each.after;
+    of_.known.set(each.path,
+                  {{sent.kind, sent.mode, 0, sent.size, sent.modified_ns}, sent.hash, each.index, sent.target});
+  }
+}
+
 awaitable<void> doubts::check_files() {
+  if (of_.known.lacks_notes()) adopt_unnoted_changes();
+  of_.known.begin_notes();
   check_own_changes();
   if (!is_replaced_) co_return;
   const listing found = co_await list_all();
   std::vector<std::string> gone;
   for (const auto& [path, known] : of_.known.all()) {
     const auto disk = found.find(path);
-    if (disk == found.end() || !is_same_inode(known.disk, disk->second)) gone.push_back(path);
+    if (disk == found.end() || !was_moved_here(known.disk, disk->second)) gone.push_back(path);
   }
   for (const std::string& path : gone) of_.known.erase(path);
   for (const auto& [path, disk] : found) {

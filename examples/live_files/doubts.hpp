@@ -39,9 +39,11 @@ class doubts {
 
   awaitable<void> mark_replaced(std::string why);
   void check_own_changes();
+  void adopt_unnoted_changes();
   awaitable<listing> list_all();
 
   workspace& of_;
+  index_t noted_up_to_ = 0;  // by the last incarnation
   bool is_replaced_ = false;
   bool has_checked_ = false;
   std::set<std::string> suspects_;

@@ -30,10 +30,13 @@ struct stamp {
   std::int64_t changed_ns = 0;
   std::int64_t born_ns = 0;  ///< detects a reused inode number; 0: unknown
 
+  [[nodiscard]] bool is_same_inode(const stamp& other) const {
+    return kind == other.kind && inode == other.inode &&
+           (born_ns == other.born_ns || born_ns == 0 || other.born_ns == 0);
+  }
   /// Equal, apart from a rename or a new mode.
   [[nodiscard]] bool is_same_file(const stamp& other) const {
-    return kind == other.kind && inode == other.inode && size == other.size && modified_ns == other.modified_ns &&
-           (born_ns == other.born_ns || born_ns == 0 || other.born_ns == 0);
+    return is_same_inode(other) && size == other.size && modified_ns == other.modified_ns;
   }
   friend bool operator==(const stamp&, const stamp&) = default;
 };

@@ -2,6 +2,8 @@
 
 #include "live_files/reading.hpp"
 
+#include <algorithm>
+
 namespace lockstep::live_files {
 
 /// The first text that sorts after all paths below this one.
@@ -36,22 +38,28 @@ bool folder_renames::holds(const std::string& path) {
   return true;
 }
 
-time_point folder_renames::settle() {
+awaitable<time_point> folder_renames::settle() {
   const std::size_t before = pending_.size();
   time_point next = time_point::max();
+  std::vector<std::pair<std::string, std::string>> complete;
   for (auto each = pending_.begin(); each != pending_.end();) {
-    if (is_settled(each->first, each->second)) {
-      new_path_of_.erase(each->second.from);
-      each = pending_.erase(each);
-    } else {
-      next = std::min(next, *each->second.deadline);
+    auto& [to, one] = *each;
+    if (!one.deadline) one.deadline = of_.on.now() + one.patience;
+    if (is_complete(one.from, to)) {
+      complete.emplace_back(one.from, to);
+    } else if (of_.on.now() < *one.deadline) {
+      next = std::min(next, *one.deadline);
       ++each;
+      continue;
     }
+    new_path_of_.erase(one.from);
+    each = pending_.erase(each);
   }
   if (pending_.size() != before || pending_.empty()) {
     for (const std::string& path : std::exchange(held_, {})) of_.put_in_place(path);
   }
-  return next;
+  for (const auto& [from, to] : complete) co_await move(from, to);
+  co_return complete.empty() ? next : of_.on.now();
 }
 
 /// How long a rename may stall. Its author reads hundreds of items for one record, perhaps on a busy machine.
@@ -64,27 +72,22 @@ duration folder_renames::patience_for(const std::string& from) const {
   return std::chrono::seconds(2) * (1 + items / 100);
 }
 
-bool folder_renames::is_settled(const std::string& to, pending& one) try {
-  if (!one.deadline) one.deadline = of_.on.now() + one.patience;
+bool folder_renames::is_complete(const std::string& from, const std::string& to) const {
   const std::string above = parent_of(to);
-  const bool is_complete = !of_.files.all().find(one.from) && (above.empty() || of_.known.find(above));
-  if (!is_complete) return of_.on.now() >= *one.deadline;
-  const item* const wanted = of_.files.all().find(to);
-  if (wanted && wanted->kind == item_kind::folder && is_movable(one.from, to)) move(one.from, to);
-  return true;
-} catch (const std::system_error&) {
-  return true;
+  return !of_.files.all().find(from) && (above.empty() || of_.known.find(above));
 }
 
 /// Whether the folder is as this node last saw it, and the same items are ignored under both names.
-bool folder_renames::is_movable(const std::string& from, const std::string& to) const {
+bool folder_renames::is_movable(const std::string& from, const std::string& to) const try {
+  const item* const wanted = of_.files.all().find(to);
+  if (!wanted || wanted->kind != item_kind::folder || !is_complete(from, to)) return false;
   if (!of_.known.find(from) || of_.known.find(to) || of_.busy.contains(to)) return false;
   std::ptrdiff_t found = 0;
   for (std::vector<std::string> left{from}; !left.empty();) {
     const std::string path = std::move(left.back());
     left.pop_back();
     const std::optional<stamp> disk = of_.users.look(path);
-    if (!disk || of_.busy.contains(path) || of_.known.is_in_doubt(path)) return false;
+    if (!disk || of_.busy.contains(path)) return false;
     const bool is_ignored = of_.ignores(path, disk->kind);
     if (is_ignored != of_.ignores(to + path.substr(from.size()), disk->kind)) return false;
     if (is_ignored || disk->kind == item_kind::other) continue;
@@ -98,23 +101,38 @@ bool folder_renames::is_movable(const std::string& from, const std::string& to) 
   if (found != 1 + std::distance(all.lower_bound(from + "/"), all.lower_bound(after_children(from)))) return false;
   const auto busy = of_.busy.lower_bound(from + "/");
   return busy == of_.busy.end() || !is_within(*busy, from);
+} catch (const std::system_error&) {
+  return false;
 }
 
-void folder_renames::move(const std::string& from, const std::string& to) {
-  if (of_.users.move(from, of_.users, to, move_mode::no_replace)) return;
+awaitable<void> folder_renames::move(std::string from, std::string to) {
+  if (!of_.known.find(from) || of_.known.find(to)) co_return;
   const seen::items& all = of_.known.all();
   std::vector<std::pair<std::string, known_item>> moved{*all.find(from)};
   moved.insert(moved.end(), all.lower_bound(from + "/"), all.lower_bound(after_children(from)));
+  const auto renamed = [&](const std::string& path) { return to + path.substr(from.size()); };
   for (auto& [path, known] : moved) {
-    const std::string now = to + path.substr(from.size());
-    const item* const agreed = of_.files.all().find(now);
-    item is = item_of(known.disk);
-    is.hash = known.hash;
-    known.version = agreed && agreed->looks_like(is) ? agreed->version : 0;
-    of_.known.erase(path);
-    of_.known.set(now, known);
-    of_.put_in_place(now);
+    const item* const agreed = of_.files.all().find(renamed(path));
+    known.version = agreed && agreed->looks_like(known.as_item()) ? agreed->version : 0;
+    of_.note_placement(path, std::nullopt);
+    of_.note_placement(renamed(path), known);
   }
+  co_await of_.journal.store();
+  const auto is_noted = [&](const auto& each) {
+    return of_.may_place(each.first) && of_.may_place(renamed(each.first));
+  };
+  bool is_moved = std::ranges::all_of(moved, is_noted) && is_movable(from, to);
+  try {
+    is_moved = is_moved && !of_.users.move(from, of_.users, to, move_mode::no_replace);
+  } catch (const std::system_error&) {
+    is_moved = false;
+  }
+  for (const auto& [path, known] : moved) {
+    is_moved ? of_.known.erase(path) : of_.drop_placement(path);
+    is_moved ? of_.known.set(renamed(path), known) : of_.drop_placement(renamed(path));
+    of_.put_in_place(renamed(path));
+  }
+  if (!is_moved) co_return;
   of_.forget(from);
   of_.look_at(to, hint::unknown);  // pending hints name the old paths
 }

@@ -21,7 +21,7 @@ class folder_renames {
   /// Whether the path has to wait. It is then handed back to the inbox by settle().
   bool holds(const std::string& path);
   /// Performs the renames that are complete, and gives up those that have stalled. @return when to call it again.
-  time_point settle();
+  awaitable<time_point> settle();
 
   [[nodiscard]] std::size_t waiting() const noexcept { return held_.size(); }
 
@@ -34,9 +34,9 @@ class folder_renames {
 
   [[nodiscard]] bool is_pending(const std::string& path) const;
   [[nodiscard]] duration patience_for(const std::string& from) const;
-  bool is_settled(const std::string& to, pending& one);
+  [[nodiscard]] bool is_complete(const std::string& from, const std::string& to) const;
   [[nodiscard]] bool is_movable(const std::string& from, const std::string& to) const;
-  void move(const std::string& from, const std::string& to);
+  awaitable<void> move(std::string from, std::string to);
 
   workspace& of_;
   std::map<std::string, pending> pending_;          // by the new path

@@ -109,12 +109,4 @@ std::map<std::string, std::optional<item>> history::changed_since(index_t index,
   return found;
 }
 
-index_t history::version_of(const std::string& path, const item& like, index_t after) const {
-  for (auto each = events_.rbegin(); each != events_.rend() && each->index > after; ++each) {
-    const std::optional<item>& was = each->before;
-    if (was && was->version > after && was->looks_like(like) && each->path == path) return was->version;
-  }
-  return 0;
-}
-
 }  // namespace lockstep::live_files

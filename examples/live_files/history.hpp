@@ -44,6 +44,7 @@ class history {
   void make_room_for(std::size_t events) { most_ = std::max(most_, events); }
   [[nodiscard]] const std::deque<event>& all() const noexcept { return events_; }
   [[nodiscard]] horizon begin() const noexcept { return begin_; }
+  [[nodiscard]] index_t last_index() const noexcept { return events_.empty() ? 0 : events_.back().index; }
 
   /// Returns the events at or below `path`, the newest first.
   [[nodiscard]] std::vector<event> newest(const std::string& path, std::size_t limit) const;
@@ -51,8 +52,6 @@ class history {
   [[nodiscard]] std::optional<index_t> index_at(std::uint64_t time_ns) const;
   /// The paths at or below `path` that changed after `index`, and what they were at it.
   [[nodiscard]] std::map<std::string, std::optional<item>> changed_since(index_t index, const std::string& path) const;
-  /// The version later than `after` in which `path` was equal to `like`; 0: there is none.
-  [[nodiscard]] index_t version_of(const std::string& path, const item& like, index_t after) const;
   /// The nearest stored contents that files with this content have grown to. They may begin with it.
   [[nodiscard]] std::vector<content_hash> longer_versions(
       const content_hash& of, const std::function<bool(const content_hash&)>& is_stored) const;

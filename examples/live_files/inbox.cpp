@@ -3,6 +3,8 @@
 #include "live_files/content_hash.hpp"
 #include "live_files/reading.hpp"
 
+#include <algorithm>
+
 namespace lockstep::live_files {
 
 using namespace std::chrono_literals;
@@ -62,7 +64,7 @@ void inbox::end_of_transfer(const content_hash& hash, const std::string& trouble
 
 awaitable<void> inbox::run() {
   for (time_point removed_at = of_.on.now();;) {
-    const time_point next_rename = renames_.settle();
+    const time_point next_rename = co_await renames_.settle();
     const time_point next = std::min(next_rename, wake_late());
     if (due_.empty() && to_remove_.empty()) {
       co_await path_due_.wait(next);
@@ -71,7 +73,7 @@ awaitable<void> inbox::run() {
     if (to_remove_.empty()) removed_at = of_.on.now();
     co_await place_some();
     if (std::exchange(has_renamed_, false)) removed_at = of_.on.now();  // the rest of that tree must not be removed
-    if (due_.empty() || of_.on.now() > removed_at + 5s) remove_some();
+    if (due_.empty() || of_.on.now() > removed_at + 5s) co_await remove_some();
     co_await let_others_run();
   }
 }
@@ -92,45 +94,79 @@ awaitable<void> inbox::place_some() {
     const std::string path = std::move(due_.extract(due_.begin()).value());
     attempt(path, [&] { update(path, ready); });
   }
+  if (ready.empty()) co_return;
   under_way_ = ready.size();
   for (const ready_item& each : ready) transfers_.begin_placing(each.is.hash);
+  co_await take_out_renamed(ready);
+  for (const ready_item& each : ready) attempt(each.path, [&] { note_placement(each); });
   std::string trouble;
-  try {
-    if (of_.options.syncs) co_await sync(ready);
-  } catch (const std::system_error& error) {
-    trouble = reason_of(error);
-  }
+  task_group storing(of_.on.in.get_executor());
+  if (of_.options.syncs) storing.spawn(sync(ready, trouble));
+  storing.spawn(of_.journal.store());
+  co_await storing.join_passing_cancellation();
+
+  std::vector<std::pair<const ready_item*, leftover>> unplaced;
   for (const ready_item& each : ready) {
-    try {
-      if (trouble.empty()) {
-        move_in(each);
-        continue;
-      }
-      try_later(each.path, trouble);
-    } catch (const std::system_error& error) {
-      try_later(each.path, error.what(), 500ms + pause_for(each.is.size));
-    }
-    of_.contents.rescue(each.at.path);
+    if (!trouble.empty()) try_later(each.path, trouble);
+    const leftover is = trouble.empty() ? place(each) : leftover::maybe_changed;
+    of_.drop_placement(each.path);
+    if (is != leftover::none && !each.side.empty()) unplaced.emplace_back(&each, is);
   }
+  if (!unplaced.empty()) co_await of_.journal.store();  // with a note, an item that has left its side counts as placed
+  for (const auto& [each, is] : unplaced)
+    is == leftover::as_prepared ? of_.contents.keep(each->is.hash, each->side, each->content)
+                                : of_.contents.rescue(each->side);
   under_way_ = 0;
   transfers_.end_placing();
 }
 
-awaitable<void> inbox::sync(const std::vector<ready_item>& all) {
-  constexpr std::size_t many = 8;  // one sync of the file system is cheaper then
-  if (all.size() > many) co_return co_await of_.state.sync_all();
+awaitable<void> inbox::take_out_renamed(std::vector<ready_item>& all) {
+  if (std::ranges::all_of(all, [](const ready_item& each) { return each.renamed_from.empty(); })) co_return;
+  co_await of_.journal.store();
+  has_renamed_ = true;
+  std::erase_if(all, [this](const ready_item& each) {
+    if (each.renamed_from.empty()) return false;
+    bool is_out = false;
+    attempt(each.renamed_from, [&] { is_out = move_out(each.renamed_from, each.side).has_value(); });
+    of_.drop_placement(each.renamed_from);
+    if (!is_out) add(each.path);
+    return !is_out;
+  });
+}
+
+awaitable<void> inbox::sync(const std::vector<ready_item>& all, std::string& trouble) try {
+  constexpr std::ptrdiff_t many = 8;  // one sync of the file system is cheaper then
+  const auto is_staged = [](const ready_item& each) { return !each.side.empty(); };
+  if (std::ranges::count_if(all, is_staged) > many) co_return co_await of_.state.sync_all();
   for (const ready_item& each : all) {
-    const file_ptr file = of_.state.open(each.at.path);
+    const file_ptr file = is_staged(each) ? of_.state.open(each.side) : nullptr;
     if (file) co_await file->sync();
   }
+} catch (const std::system_error& error) {
+  trouble = reason_of(error);
 }
 
 /// Removes children before their parents.
-void inbox::remove_some() {
+awaitable<void> inbox::remove_some() {
+  std::vector<std::pair<std::string, std::string>> noted;  // with their sides
   for (std::size_t left = placed_at_once; left != 0 && !to_remove_.empty(); --left) {
     const std::string path = std::move(to_remove_.extract(std::prev(to_remove_.end())).value());
-    attempt(path, [&] { remove(path); });
+    const std::string side = of_.contents.temporary().path;
+    attempt(path, [&] {
+      if (note_removal(path, side)) noted.emplace_back(path, side);
+    });
   }
+  if (noted.empty()) co_return;
+  under_way_ = noted.size();
+  co_await of_.journal.store();
+  for (const auto& each : noted) {
+    attempt(each.first, [&] {
+      if (const auto was = move_out(each.first, each.second))
+        of_.contents.keep(was->hash, each.second, store::use::kept);
+    });
+    of_.drop_placement(each.first);
+  }
+  under_way_ = 0;
 }
 
 // --- one path
@@ -149,27 +185,21 @@ bool inbox::needs_change(const std::string& path) {
     skipped_.erase(path);
     return false;
   }
-  // With a blank stamp the file counts as edited, and is sent again.
-  if (known && of_.files.was_overtaken(path, known->version)) {
-    of_.known.set(path, {{}, {}, known->version});
-    of_.look_at(path, hint::written);
-    return false;
-  }
   const std::optional<stamp> disk = of_.users.look(path);
-  if (!of_.known.is_in_doubt(path) && (known ? disk && is_untouched(path, *known, *disk) : !disk)) return true;
+  if (known ? disk && is_untouched(path, *known, *disk) : !disk) return true;
   skipped_.erase(path);
   of_.look_at(path, hint::found);
   return false;
 }
 
 bool inbox::is_untouched(const std::string& path, const known_item& known, const stamp& disk) const {
-  if (disk == known.disk) return true;
+  if (disk == known.disk && !known.is_young) return true;
   if (!disk.is_same_file(known.disk) || disk.mode != known.disk.mode || disk.size > largest_inside) return false;
   const file_ptr file = of_.users.open(path);
   return file && hash_at_once(*file) == known.hash;
 }
 
-/// Makes the changes that need no sync, and adds the others to `ready`.
+/// Prepares the path's new item, without a change to the folder.
 void inbox::update(const std::string& path, std::vector<ready_item>& ready) {
   if (!needs_change(path)) return;
   const item* const wanted = of_.files.all().find(path);
@@ -178,10 +208,7 @@ void inbox::update(const std::string& path, std::vector<ready_item>& ready) {
     to_remove_.insert(path);
   } else if (known && known->disk.kind == wanted->kind && known->hash == wanted->hash &&
              wanted->kind != item_kind::link) {
-    stamp placed = known->disk;
-    placed.mode = of_.users.set_attributes(path, *wanted);
-    placed.modified_ns = wanted->modified_ns;
-    note(path, *wanted, placed);
+    ready.push_back({path, *wanted});
   } else if (known && known->disk.kind == item_kind::file && of_.users.has_writer(path)) {
     (void)is_done(path, placement::in_use);
   } else if (wanted->kind == item_kind::file) {
@@ -190,66 +217,92 @@ void inbox::update(const std::string& path, std::vector<ready_item>& ready) {
     const side_path at = of_.contents.temporary();
     if (wanted->kind == item_kind::folder) of_.state.make_folder(at.path);
     if (wanted->kind == item_kind::link) of_.state.make_link(at.path, wanted->target);
-    ready.push_back({path, at, *wanted, store::use::fresh});
+    ready.push_back({path, *wanted, at.path});
   }
 }
 
 /// @return nothing: a transfer has to bring the content first.
 std::optional<inbox::ready_item> inbox::prepare_file(const std::string& path, const item& is) {
-  const side_path at = of_.contents.temporary();
+  const std::string side = of_.contents.temporary().path;
   for (const std::string& old : of_.known.files_with(is.hash)) {  // a file that was renamed is renamed here too
-    if (of_.files.all().find(old) || !needs_change(old)) continue;
-    if (move_out_of(of_.users, old, at, *of_.known.find(old)) != placement::done) continue;
-    of_.forget(old);
-    has_renamed_ = true;
-    return ready_item{path, at, is, store::use::kept};
+    if (!of_.may_place(old) && !late_.contains(old) && note_removal(old, side))
+      return ready_item{path, is, side, store::use::kept, old};
   }
   const bool is_small = is.size <= largest_inside;
   const bool stays = is_small && of_.files.all().count(is.hash) > 1;
-  if (of_.contents.has_fresh(is.hash) && !stays)
-    return ready_item{path, of_.contents.take(is.hash), is, store::use::fresh};
+  if (of_.contents.has_fresh(is.hash) && !stays) return ready_item{path, is, of_.contents.take(is.hash).path};
   for (const file_ptr& source : is_small ? transfers_.local_sources(is.hash) : std::vector<file_ptr>()) {
     const std::string content = read_start(*source, is.size);
     if (hash_of(as_bytes(content)) != is.hash) continue;
-    return ready_item{path, of_.contents.temporary_with(as_bytes(content)), is, store::use::fresh};
+    return ready_item{path, is, of_.contents.temporary_with(as_bytes(content)).path};
   }
   fetching_.emplace(is.hash, path);
   transfers_.start({is.hash, is.size, path, is.author});
   return std::nullopt;
 }
 
-void inbox::move_in(const ready_item& one) {
-  const std::string& path = one.path;
-  const item* const wanted = of_.files.all().find(path);
-  const known_item* const known = of_.known.find(path);
-  // A version that was superseded during the sync is placed all the same: a file that changes all the time must arrive.
-  const bool is_newer = wanted && (!known || known->version < one.is.version);
-  if (!is_newer || !needs_change(path)) return of_.contents.keep(one.is.hash, one.at.path, one.content);
-  const bool is_renamed = one.content == store::use::kept;
-  item as = one.is;
-  // An editor on another node may save by a rename, which must not drop the ACL here.
-  if (!is_renamed || of_.users.has_acl(path)) as.mode = of_.state.inherit_access(one.at.path, as.mode, of_.users, path);
-  of_.state.set_attributes(one.at.path, as);
-  const stamp placed = of_.state.look(one.at.path).value_or(stamp());
-  const placement result = move_into(of_.users, path, one.at, known);
-  if (!is_done(path, result)) {
-    // After an exchange that was undone, a user may have written to it.
-    if (of_.state.look(one.at.path) != placed) return of_.contents.rescue(one.at.path);
-    return of_.contents.keep(one.is.hash, one.at.path, one.content);
-  }
-  const std::optional<content_hash> replaced = known ? std::optional(known->hash) : std::nullopt;
-  note(path, one.is, placed);
-  if (replaced) of_.contents.keep(*replaced, one.at.path, store::use::kept);
+void inbox::note_placement(const ready_item& one) {
+  const known_item* const known = of_.known.find(one.path);
+  if (one.side.empty() && (!known || !known->as_item().has_content_of(one.is))) return;
+  stamp next = one.side.empty() ? known->disk : of_.state.look(one.side).value_or(stamp());
+  next.mode = one.is.mode;
+  if (next.kind == item_kind::file) next.modified_ns = one.is.modified_ns;
+  next.changed_ns = 0;
+  of_.note_placement(one.path, known_item{next, one.is.hash, one.is.version, one.is.target}, one.side);
 }
 
-void inbox::remove(const std::string& path) {
-  if (of_.files.all().find(path) || !needs_change(path)) return;
-  const known_item was = *of_.known.find(path);
-  const side_path to = of_.contents.temporary();
-  if (!is_done(path, move_out_of(of_.users, path, to, was))) return;
+inbox::leftover inbox::place(const ready_item& one) try {
+  const std::string& path = one.path;
+  const known_item* const known = of_.known.find(path);
+  // A version that was superseded during the sync is placed all the same: a file that changes all the time must arrive.
+  const bool is_newer = of_.files.all().find(path) && (!known || known->version < one.is.version);
+  if (!of_.may_place(path) || !is_newer || !needs_change(path)) return leftover::as_prepared;
+  if (!one.side.empty()) return move_in(one);
+  stamp placed = known->disk;
+  placed.mode = of_.users.set_attributes(path, one.is);
+  placed.modified_ns = one.is.modified_ns;
+  finish(path, one.is, placed);
+  return leftover::none;
+} catch (const std::system_error& error) {
+  try_later(one.path, error.what(), 500ms + pause_for(one.is.size));
+  return leftover::maybe_changed;
+}
+
+inbox::leftover inbox::move_in(const ready_item& one) {
+  const std::string& path = one.path;
+  const known_item* const known = of_.known.find(path);
+  item as = one.is;
+  // An editor on another node may save by a rename, which must not drop the ACL here.
+  if (one.renamed_from.empty() || of_.users.has_acl(path))
+    as.mode = of_.state.inherit_access(one.side, as.mode, of_.users, path);
+  of_.state.set_attributes(one.side, as);
+  const stamp placed = of_.state.look(one.side).value_or(stamp());
+  // After an exchange that was undone, a user may have written to it.
+  if (!is_done(path, move_into(of_.users, path, {of_.state, one.side}, known)))
+    return of_.state.look(one.side) == placed ? leftover::as_prepared : leftover::maybe_changed;
+  const std::optional<content_hash> replaced = known ? std::optional(known->hash) : std::nullopt;
+  finish(path, one.is, placed);
+  if (replaced) of_.contents.keep(*replaced, one.side, store::use::kept);
+  return leftover::none;
+}
+
+/// @return false: the item stays for now.
+bool inbox::note_removal(const std::string& path, const std::string& side) {
+  if (of_.files.all().find(path) || !needs_change(path)) return false;
+  if (of_.known.find(path)->disk.kind == item_kind::file && of_.users.has_writer(path))
+    return is_done(path, placement::in_use);
+  of_.note_placement(path, std::nullopt, side);
+  return true;
+}
+
+/// @return what has left the folder, if anything.
+std::optional<known_item> inbox::move_out(const std::string& path, const std::string& side) {
+  if (!of_.may_place(path) || of_.files.all().find(path) || !needs_change(path)) return std::nullopt;
+  known_item was = *of_.known.find(path);
+  if (!is_done(path, move_out_of(of_.users, path, {of_.state, side}, was))) return std::nullopt;
   of_.forget(path);
   skipped_.erase(path);
-  of_.contents.keep(was.hash, to.path, store::use::kept);
+  return was;
 }
 
 /// Schedules a retry unless the path is done.
@@ -285,12 +338,12 @@ void inbox::set_aside_leftovers(const std::string& path) {
 }
 
 /// @param placed  the stamp of the item that this node has put or left there.
-void inbox::note(const std::string& path, const item& is, const stamp& placed) {
+void inbox::finish(const std::string& path, const item& is, const stamp& placed) {
   skipped_.erase(path);
   const std::optional<stamp> now = of_.users.look(path);
   // If a user has changed it since, it must count as an edit.
   const bool is_as_placed = now && now->is_same_file(placed) && now->mode == placed.mode;
-  of_.known.set(path, {is_as_placed ? *now : placed, is.hash, is.version});
+  of_.known.set(path, {is_as_placed ? *now : placed, is.hash, is.version, is.target});
   if (!is_as_placed) of_.look_at(path, hint::written);
 }
 

@@ -1,4 +1,6 @@
 // inbox: applies the group's committed changes to a node's folder.
+//
+// It works in batches: it prepares the items outside the folder, notes them, waits for the disk, and moves them in.
 #pragma once
 
 #include "live_files/folder_renames.hpp"
@@ -26,18 +28,21 @@ class inbox {
   [[nodiscard]] const std::map<std::string, std::string>& skipped() const noexcept { return skipped_; }
 
  private:
-  // An item outside the folder that is ready to be moved in.
   struct ready_item {
     std::string path;
-    side_path at;
     item is;
-    store::use content;
+    std::string side{};  // in the node's directory; empty: the item in the folder gets the new attributes
+    store::use content = store::use::fresh;
+    std::string renamed_from{};  // that file has yet to be moved to `side`
   };
+  /// What becomes of a ready item that is not placed.
+  enum class leftover : std::uint8_t { none, as_prepared, maybe_changed };
 
   time_point wake_late();
   awaitable<void> place_some();
-  awaitable<void> sync(const std::vector<ready_item>& all);
-  void remove_some();
+  awaitable<void> take_out_renamed(std::vector<ready_item>& all);
+  awaitable<void> sync(const std::vector<ready_item>& all, std::string& trouble);
+  awaitable<void> remove_some();
   void attempt(const std::string& path, const std::function<void()>& step);
   void try_later(const std::string& path, const std::string& why, duration wait = std::chrono::milliseconds(100));
   void end_of_transfer(const content_hash& hash, const std::string& trouble);
@@ -46,11 +51,14 @@ class inbox {
   [[nodiscard]] bool is_untouched(const std::string& path, const known_item& known, const stamp& disk) const;
   void update(const std::string& path, std::vector<ready_item>& ready);
   std::optional<ready_item> prepare_file(const std::string& path, const item& is);
-  void move_in(const ready_item& one);
-  void remove(const std::string& path);
+  void note_placement(const ready_item& one);
+  leftover place(const ready_item& one);
+  leftover move_in(const ready_item& one);
+  bool note_removal(const std::string& path, const std::string& side);
+  std::optional<known_item> move_out(const std::string& path, const std::string& side);
   bool is_done(const std::string& path, placement result);
   void set_aside_leftovers(const std::string& path);
-  void note(const std::string& path, const item& is, const stamp& placed);
+  void finish(const std::string& path, const item& is, const stamp& placed);
 
   workspace& of_;
   transfers& transfers_;

@@ -10,9 +10,10 @@ namespace lockstep::live_files {
 namespace {
 
 constexpr std::uint8_t piece_command = 1;
-constexpr std::uint8_t change_command = 2;
-constexpr std::uint32_t snapshot_version = 2;
-constexpr std::uint64_t has_clock_error = UINT64_MAX;  // in the first edit's `pieces`; its `upload` is the error then
+constexpr std::uint8_t old_change_command = 2;
+constexpr std::uint8_t change_command = 3;
+constexpr std::uint32_t old_snapshot_version = 2;
+constexpr std::uint32_t snapshot_version = 3;
 
 struct snapshot_head {
   history::horizon begin;
@@ -39,9 +40,12 @@ awaitable<bool> read_sized(raft::snapshot_source& from, byte_buffer& into) {
   co_return true;
 }
 
-std::uint64_t calendar_time(const change& of, std::uint64_t log_time_ns) {
-  const bool has_error = !of.edits.empty() && of.edits.front().pieces == has_clock_error;
-  return log_time_ns - (has_error ? of.edits.front().upload : 0);
+template <class T>
+byte_buffer command_of(std::uint8_t kind, const T& value) {
+  byte_buffer bytes;
+  field_writer(bytes).number(kind);
+  write_value(bytes, value);
+  return bytes;
 }
 
 void append_items(byte_buffer& to, const tree& of) {
@@ -50,18 +54,8 @@ void append_items(byte_buffer& to, const tree& of) {
 
 }  // namespace
 
-byte_buffer to_command(const change& of) {
-  byte_buffer bytes;
-  field_writer(bytes).number(change_command);
-  write_value(bytes, of);
-  return bytes;
-}
-
-void set_clock_error(change& of, duration ahead) {
-  if (of.edits.empty()) return;
-  of.edits.front().pieces = has_clock_error;
-  of.edits.front().upload = static_cast<std::uint64_t>(ahead.count());
-}
+byte_buffer to_command(const change& of) { return command_of(change_command, of); }
+byte_buffer to_command(const old_change& of) { return command_of(old_change_command, of); }
 
 void machine::apply(const raft::entry& next, byte_buffer& result) {
   time_ns_ = next.time_ns;
@@ -72,39 +66,47 @@ void machine::apply(const raft::entry& next, byte_buffer& result) {
     const std::optional<piece> part = read_value<piece>(rest);
     if (part) contents_.add_piece(part->upload, part->offset, as_bytes(part->bytes));
   }
-  const std::optional<change> all = kind == change_command ? read_value<change>(rest) : std::nullopt;
-  if (!all) return;
+  if (const auto old = kind == old_change_command ? read_value<old_change>(rest) : std::nullopt)
+    apply_change(next, from_old(*old), &*old, result);
+  if (const auto all = kind == change_command ? read_value<change>(rest) : std::nullopt)
+    apply_change(next, *all, nullptr, result);
+}
+
+void machine::apply_change(const raft::entry& next, const change& all, const old_change* old, byte_buffer& result) {
+  const index_t at = next.at.index;
+  if (const auto newest = sessions_.find(all.author); newest != sessions_.end() && next.session < newest->second)
+    return;
+  if (!old && all.author != 0) sessions_[all.author] = next.session;
   std::vector<difference> changed;
-  const std::vector<verdict> verdicts = tree_.apply(*all, next.at.index, changed);
-  keep_contents(*all, next.session, verdicts);
+  std::vector<std::string> widened;
+  const std::vector<verdict> verdicts =
+      old ? tree_.apply_old(all, at, changed) : tree_.apply(all, at, changed, widened);
+  keep_contents(all, old, next.session, verdicts);
   write_value(result, verdicts);
-  for (const edit& each : all->edits) {
+  for (const edit& each : all.edits) {
     const bool is_rename = each.is && each.is->kind == item_kind::folder && is_path(each.content);
-    if (is_rename && all->author != id_) on_renamed(each.content, each.path);
+    if (is_rename && all.author != id_) on_renamed(each.content, each.path);
   }
-  if (all->author == id_ && next.session > own_session_) {
-    own_session_ = next.session;
-    own_session_since_ = next.at.index;
-  }
-  const bool is_stale = all->author == id_ && next.session < own_session_;
+  for (const std::string& path : widened) on_widened(path, at);
   history_.make_room_for(2 * tree_.all().size());  // so that the removal of everything can be undone
+  const std::uint64_t calendar_ns = next.time_ns - static_cast<std::uint64_t>(all.clock_error_ns);
   for (difference& each : changed) {
-    if (is_stale && each.before && each.before->version >= own_session_since_)
-      overtaken_.emplace(each.path, each.before->version);
     on_changed(each.path);
-    history_.add(
-        {next.at.index, calendar_time(*all, next.time_ns), all->author, std::move(each.path), each.before, each.after});
+    event made{at, calendar_ns, all.author, std::move(each.path), std::move(each.before), std::move(each.after)};
+    deletions_.add(made);
+    history_.add(std::move(made));
   }
 }
 
 /// The author stores the content too, for the history: users on all nodes may overwrite their files in place.
-void machine::keep_contents(const change& of, index_t session, const std::vector<verdict>& verdicts) {
+void machine::keep_contents(const change& of, const old_change* old, index_t session,
+                            const std::vector<verdict>& verdicts) {
   const store::use as = of.author == id_ ? store::use::kept : store::use::fresh;
   for (std::size_t i = 0; i < verdicts.size(); ++i) {
     const edit& each = of.edits[i];
     const bool is_in = verdicts[i].is == verdict::what::taken || verdicts[i].is == verdict::what::kept_elsewhere;
     if (!is_in || !each.is || each.is->kind != item_kind::file) continue;
-    if (each.way == content_way::pieces) contents_.finish(each.upload, each.is->hash, each.is->size);
+    if (old && each.way == content_way::pieces) contents_.finish(old->edits[i].upload, each.is->hash, each.is->size);
     if (each.way != content_way::inside) continue;
     if (of.author != id_) recent_.remember(session, each.is->hash, each.content);
     if (of.author != id_ && is_placed(verdicts[i].version, each.is->hash)) continue;
@@ -112,12 +114,13 @@ void machine::keep_contents(const change& of, index_t session, const std::vector
   }
 }
 
-// | version u32 | snapshot_head | its events | pairs of path and item |, each value prefixed by its size (u32).
-// Version 1 has only the pairs.
+// | version u32 | snapshot_head | sessions | events | pairs of path and item |, each value prefixed by its size (u32).
+// Version 2 lacks the sessions, and is written until there are any. Version 1 has only the pairs.
 awaitable<void> machine::snapshot(raft::snapshot_sink& to) {
   byte_buffer all;
-  field_writer(all).number(snapshot_version);
+  field_writer(all).number(has_new_records() ? snapshot_version : old_snapshot_version);
   append_sized(all, snapshot_head{history_.begin(), history_.all().size()});
+  if (has_new_records()) append_sized(all, sessions_);
   for (const event& each : history_.all()) append_sized(all, each);
   append_items(all, tree_);
   co_await recent_.store_all();
@@ -142,11 +145,19 @@ awaitable<void> machine::restore(raft::snapshot_source& from) {
   if (version == 0 || version > snapshot_version) {
     throw std::system_error(errc::malformed, "the snapshot is of a later version");
   }
+  if (version < snapshot_version && has_new_records())
+    throw std::system_error(errc::malformed,
+                            "the snapshot is of an older node, which has skipped this group's changes");
   byte_buffer one;
   snapshot_head head{history::unknown, 0};
   if (version > 1) {
     (void)co_await read_sized(from, one);
     head = decoded<snapshot_head>(one.view());
+  }
+  std::map<node_id, index_t> sessions;
+  if (version > old_snapshot_version) {
+    (void)co_await read_sized(from, one);
+    sessions = decoded<std::map<node_id, index_t>>(one.view());
   }
   history past(head.begin);
   past.make_room_for(head.events);
@@ -162,6 +173,9 @@ awaitable<void> machine::restore(raft::snapshot_source& from) {
   }
   if (!history_.all().empty()) co_await contents_.sync();  // the log that holds them is reset
   history_ = std::move(past);
+  sessions_ = std::move(sessions);
+  deletions_ = {};
+  for (const event& each : history_.all()) deletions_.add(each);
   const tree::items before = tree_.all();
   tree_.replace(std::move(read));
   for (const auto& [path, each] : before) on_changed(path);

@@ -1,10 +1,16 @@
 // machine: the tree as a Raft group replicates it. A command is one of
 //   | 1 u8 | piece |      part of a larger file; written by older versions only
-//   | 2 u8 | change |     the answer is a list of verdicts
-// both written as values (base/values.hpp).
+//   | 2 u8 | old_change | the answer is a list of verdicts
+//   | 3 u8 | change |     likewise
+// all written as values (base/values.hpp).
+//
+// A change of kind 3 fences its author's earlier sessions. Their changes then do nothing, and get an empty answer. So a
+// node that has restarted can be sure of what became of its last edits.
 #pragma once
 
+#include "live_files/deletions.hpp"
 #include "live_files/history.hpp"
+#include "live_files/old_records.hpp"
 #include "live_files/recent_contents.hpp"
 #include "live_files/store.hpp"
 #include "live_files/tree.hpp"
@@ -23,9 +29,7 @@ struct piece {
 };
 
 byte_buffer to_command(const change& of);
-/// Tells the history how far log time is ahead of the author's wall clock. Log time never goes back, so a clock that
-/// was wrong once leaves it wrong. Older versions ignore the fields that carry this.
-void set_clock_error(change& of, duration ahead);
+byte_buffer to_command(const old_change& of);
 
 /// Thread safety: none.
 class machine {
@@ -37,6 +41,8 @@ class machine {
   std::function<void(const std::string& path)> on_changed = [](const std::string&) {};
   /// Called before that when another node has renamed a folder.
   std::function<void(const std::string& from, const std::string& to)> on_renamed = [](auto&, auto&) {};
+  /// Called when a merge has given more rights than a user had.
+  std::function<void(const std::string& path, index_t at)> on_widened = [](auto&, index_t) {};
   /// Whether a version from another node is in the folder already, as when the log is replayed or a change is retried.
   std::function<bool(index_t version, const content_hash&)> is_placed = [](index_t, auto&) { return false; };
 
@@ -52,12 +58,14 @@ class machine {
   /// The log time of the last command.
   [[nodiscard]] std::uint64_t time_ns() const noexcept { return time_ns_; }
 
-  /// Whether this node's edit with that version was replaced by an older edit, which a killed incarnation of this node
-  /// still had in flight. Returns true only once.
-  bool was_overtaken(const std::string& path, index_t version) { return overtaken_.erase({path, version}) != 0; }
+  [[nodiscard]] const deletions& deleted() const noexcept { return deletions_; }
+  /// Whether the group has begun the changes of kind 3.
+  [[nodiscard]] bool has_new_records() const noexcept { return !sessions_.empty(); }
 
  private:
-  void keep_contents(const change& of, index_t session, const std::vector<verdict>& verdicts);
+  /// @param old  the same change, if it came as one.
+  void apply_change(const raft::entry& next, const change& all, const old_change* old, byte_buffer& result);
+  void keep_contents(const change& of, const old_change* old, index_t session, const std::vector<verdict>& verdicts);
 
   store& contents_;
   recent_contents& recent_;
@@ -65,9 +73,8 @@ class machine {
   tree tree_;
   history history_;
   std::uint64_t time_ns_ = 0;
-  index_t own_session_ = 0;        // the newest; ids grow, but are no log indexes
-  index_t own_session_since_ = 0;  // the index of its first change
-  std::set<std::pair<std::string, index_t>> overtaken_;
+  deletions deletions_;
+  std::map<node_id, index_t> sessions_;  // each author's newest; ids grow
 };
 
 }  // namespace lockstep::live_files

@@ -31,6 +31,10 @@ node::node(real::env& env, node_options options, std::shared_ptr<spdlog::logger>
   space.on_refill = [this](const std::string& why) {
     log_->warn("{} is {}: no file counts as deleted; missing files are restored", options_.folder, why);
   };
+  space.on_widened = [this](const std::string& path) {
+    log_->warn("{} has wider permissions after a merge than it had on one node; check them, also under a new name",
+               examples::escape(path));
+  };
   space.on_set_aside = [this](const std::string& path, const std::string& to) {
     log_->warn("{} was in a folder that another node deleted; it is now {}", examples::escape(path),
                examples::escape(options_.store + "/" + to));
@@ -54,6 +58,7 @@ awaitable<std::unique_ptr<node>> node::open(real::env& env, node_options options
   if (std::filesystem::exists(joining.directory + "/log") && std::filesystem::is_empty(journal))
     log->warn("{} is missing: no file counts as deleted, and one that differs becomes a conflict copy", journal);
   co_await made->self_.open(joining, journal, with);
+  made->logged_deletions_ = made->self_.space().known.upto();
   made->serve_members();
   made->serve_status();
   server_options serving;
@@ -89,7 +94,7 @@ awaitable<void> node::close() {
   first_failure failure;
   co_await failure.of(looking_.join());
   co_await failure.of(self_.close());
-  log_lagging_journal();
+  log_deletions();
   co_await failure.of(server_->close());
   failure.rethrow();
 }
@@ -118,10 +123,18 @@ void node::log_conflicts() {
 void node::log_lagging_journal() {
   const bool lags = !self_.space().known.is_written();
   if (std::exchange(has_logged_lag_, lags) || !lags) return;
-  log_->warn(
-      "{}/seen has no room for the last changes: make room before you stop this node, or its next start may make "
-      "conflict copies and bring deleted files back",
-      options_.state);
+  log_->warn("{}/seen has no room for the last changes: edits from and to this node wait until it has", options_.state);
+}
+
+void node::log_deletions() {
+  const deletions& all = self_.space().files.deleted();
+  std::map<index_t, deletion_run> runs;
+  if (all.last_mass()) runs.emplace(all.last_mass()->last, *all.last_mass());
+  for (const auto& [author, run] : all.last_runs()) runs.emplace(run.last, run);
+  for (const auto& [last, run] : runs) {
+    if (last > logged_deletions_ && run.is_mass()) log_->warn("{}", describe(run));
+  }
+  if (!runs.empty()) logged_deletions_ = std::max(logged_deletions_, runs.rbegin()->first);
 }
 
 /// Polls if the system has too few watches, and sweeps for changes without an event, such as writes to a mapping.
@@ -139,6 +152,7 @@ awaitable<void> node::keep_looking() {
     if (now.empty()) readiness.look(not_ready(), env_.now());
     if (watcher_.is_incomplete() && !std::exchange(has_told, true)) log_->warn(watcher::too_few_watches);
     log_conflicts();
+    log_deletions();
     log_lagging_journal();
     // A poll that is still running is not started over.
     const bool polls = watcher_.is_incomplete() && self_.to_send() < most_edits;

@@ -49,6 +49,7 @@ class node {
   awaitable<void> keep_looking();
   void log_conflicts();
   void log_lagging_journal();
+  void log_deletions();
 
   // --- defined in promotion.cpp
   awaitable<std::string> why_not_promote(node_id learner, time_point deadline);
@@ -60,6 +61,10 @@ class node {
   std::string metrics();
   /// Returns the problem that keeps the whole node from working, or an empty string.
   std::string trouble();
+  /// Returns what an operator should know, although the node works; empty if there is nothing.
+  std::string notice();
+  /// Says how many files were deleted, and how to bring them back.
+  static std::string describe(const deletion_run& run);
   /// Like trouble(), but being outside the group does not count.
   std::string fault();
   /// Empty if it is ready.
@@ -76,7 +81,8 @@ class node {
   std::optional<members::registrar> registrar_;  // set by open()
   std::unique_ptr<server> server_;
   std::set<std::string> logged_conflicts_;
-  bool has_logged_lag_ = false;  // of the journal, since it was last complete
+  index_t logged_deletions_ = 0;  // up to this record
+  bool has_logged_lag_ = false;   // of the journal, since it was last complete
   task_group looking_;
 };
 

@@ -1,5 +1,6 @@
 #include "live_files/outbox.hpp"
 
+#include "live_files/own_changes.hpp"
 #include "live_files/reading.hpp"
 
 namespace lockstep::live_files {
@@ -28,80 +29,76 @@ awaitable<void> outbox::run() {
 awaitable<void> outbox::send(std::vector<finding> all) {
   change made;
   made.author = of_.options.id;
-  made.edits = parents_of(all);
-  const std::size_t first = made.edits.size();
-  for (finding& each : all) made.edits.push_back(std::move(each.what));
-  const std::vector<verdict> verdicts = co_await of_.commit(made);
-  for (std::size_t i = 0; i < all.size(); ++i) {
-    all[i].what = std::move(made.edits[first + i]);
-    settle(all[i], verdicts.at(first + i));
+  made.folder_modes = modes_above(all);
+  const index_t after = of_.on.applied();
+  for (finding& each : all) {
+    const std::string& path = each.what.path;
+    const std::optional<known_item> next = each.disk ? std::optional(each.as_known(0)) : std::nullopt;
+    edit& one = made.edits.emplace_back(edit_between(path, of_.known.find(path), next));
+    one.way = each.what.way;
+    one.content = std::move(each.what.content);
+    of_.known.note(path, {work_note::of::send, next, after});
   }
+  co_await of_.journal.store();
+  const std::optional<std::vector<verdict>> verdicts = co_await of_.commit(made);
+  const own_changes unanswered(of_.files.past(), made.author, verdicts ? UINT64_MAX : after);
+  for (std::size_t i = 0; i < all.size(); ++i)
+    settle(all[i], verdicts ? verdicts->at(i) : unanswered.verdict_on(made.edits[i], after));
 }
 
-/// Another node may have removed the folders above an edit, and the tree would make them again with the default mode.
-/// These edits name the real modes, and change nothing while the folders exist.
-std::vector<edit> outbox::parents_of(const std::vector<finding>& all) const {
+std::map<std::string, std::uint32_t> outbox::modes_above(const std::vector<finding>& all) const {
   std::set<std::string> paths;
   for (const finding& each : all) {
     if (!each.disk) continue;
     std::string path = parent_of(each.what.path);
     while (!path.empty() && paths.insert(path).second) path = parent_of(path);
   }
-  std::vector<edit> parents;
+  std::map<std::string, std::uint32_t> modes;
   std::size_t bytes = 0;
-  for (const std::string& path : paths) {
-    const known_item* const known = of_.known.find(path);
-    if (!known || known->disk.kind != item_kind::folder || known->disk.mode == default_folder_mode) continue;
-    if (of_.busy.contains(path)) continue;  // it has an edit of its own
-    bytes += path.size();
-    if (bytes > most_record_bytes) break;
-    edit& made = parents.emplace_back();
-    made.path = path;
-    made.is = item_of(known->disk);
-  }
-  return parents;
+  for (const std::string& path : paths) try {
+      const stamp is = of_.users.look(path).value_or(stamp());
+      if (is.kind != item_kind::folder || is.mode == default_folder_mode) continue;
+      bytes += path.size();
+      if (bytes > most_record_bytes) break;
+      modes.emplace(path, is.mode);
+    } catch (const std::system_error&) {
+      // The scanner reports this path.
+    }
+  return modes;
 }
 
-void outbox::settle(const finding& found, const verdict& is) {
+/// @param is  nothing: the edit has had no effect.
+void outbox::settle(const finding& found, const std::optional<verdict>& is) {
   const std::string& path = found.what.path;
   of_.busy.erase(path);
-  if (is.is == verdict::what::needs_content) return scanner_.resend(path);
-  // This node's edit of that name is still in flight, and may replace the copy.
-  if (is.is == verdict::what::kept_elsewhere && of_.busy.contains(is.path))
-    return scanner_.retry(path, found.disk->size, "its conflict copy is being changed");
+  if (!is || is->is == verdict::what::needs_content) {
+    of_.known.drop_note(path);
+    return is ? scanner_.resend(path) : scanner_.add(path, hint::written);
+  }
   if (found.disk) {
-    const bool is_taken = is.is == verdict::what::taken;
-    of_.known.set(path, {*found.disk, found.what.is->hash, is_taken ? version_at(path, found, is.version) : 0});
-    if (is.is == verdict::what::kept_elsewhere) move_to_copy(found, is.path);
+    of_.known.set(path, found.as_known(version_after(of_.files.all(), path, *found.what.is, *is)));
+    if (is->is == verdict::what::kept_elsewhere) move_to_copy(found, *is);
   } else {
     of_.forget(path);
   }
   of_.put_in_place(path);
 }
 
-/// Of two equal contents, the first in the log decides mode and time. @return 0 if the file does not have those.
-index_t outbox::version_at(const std::string& path, const finding& found, index_t version) const {
-  const item* const agreed = of_.files.all().find(path);
-  return agreed && agreed->version == version && !agreed->looks_like(*found.what.is) ? 0 : version;
-}
-
 /// An open file that has lost a conflict is renamed to its copy. Otherwise each later write would be a new conflict.
-void outbox::move_to_copy(const finding& found, const std::string& copy) try {
+/// This needs no note: both names have the same content, so an edit that a restart finds at either is a user's.
+void outbox::move_to_copy(const finding& found, const verdict& is) try {
   const std::string& path = found.what.path;
+  const std::string& copy = is.path;
   const item* const agreed = of_.files.all().find(copy);
   if (!agreed || !agreed->has_content_of(*found.what.is) || of_.busy.contains(copy)) return;
   if (agreed->kind != item_kind::file || !of_.users.has_writer(path)) return;
-  if (of_.users.look(path).value_or(stamp()).inode != found.disk->inode) return;
-  if (const known_item* const placed = of_.known.find(copy)) {
-    const side_path side = of_.contents.temporary();
-    if (move_out_of(of_.users, copy, side, *placed) != placement::done) return;
-    of_.contents.keep(placed->hash, side.path, store::use::kept);
-    of_.known.erase(copy);
-    of_.put_in_place(copy);
-  }
-  if (of_.users.move(path, of_.users, copy, move_mode::no_replace)) return;
-  of_.known.erase(path);
-  of_.known.set(copy, {*found.disk, agreed->hash, version_at(copy, found, agreed->version)});
+  if (!of_.users.look(path).value_or(stamp()).is_same_inode(*found.disk)) return;
+  const known_item* const placed = of_.known.find(copy);
+  if (placed && (placed->hash != agreed->hash || !of_.users.look(copy).value_or(stamp()).is_same_file(placed->disk)))
+    return;
+  if (of_.users.move(path, of_.users, copy, placed ? move_mode::exchange : move_mode::no_replace)) return;
+  placed ? of_.known.set(path, {placed->disk, placed->hash, 0}) : of_.known.erase(path);
+  of_.known.set(copy, found.as_known(agreed->looks_like(*found.what.is) ? agreed->version : 0));
   of_.look_at(copy, hint::written);
 } catch (const std::system_error&) {
   // The file stays at its name.
@@ -131,8 +128,7 @@ awaitable<bool> outbox::prepare_large(finding& found) {
   if (file) {
     found.disk = file->look();
     read = co_await digest_of(file, found.disk->size);
-    // The scanner has not let a small file rest. Without its ctime, the next comparison reads it.
-    if (found.disk->size <= largest_inside) found.disk->changed_ns = 0;
+    found.is_young = found.disk->size <= largest_inside;  // the scanner has let only a large file rest
   }
   if (!read) {
     scanner_.add(path, hint::growing);

@@ -18,10 +18,9 @@ class outbox {
 
  private:
   awaitable<void> send(std::vector<finding> all);
-  [[nodiscard]] std::vector<edit> parents_of(const std::vector<finding>& all) const;
-  void settle(const finding& found, const verdict& is);
-  [[nodiscard]] index_t version_at(const std::string& path, const finding& found, index_t version) const;
-  void move_to_copy(const finding& found, const std::string& copy);
+  [[nodiscard]] std::map<std::string, std::uint32_t> modes_above(const std::vector<finding>& all) const;
+  void settle(const finding& found, const std::optional<verdict>& is);
+  void move_to_copy(const finding& found, const verdict& is);
   awaitable<void> send_large(finding found);
   awaitable<bool> prepare_large(finding& found);
 

@@ -16,7 +16,10 @@ awaitable<std::string> node::why_not_promote(node_id learner, time_point deadlin
   for (;;) {
     byte_buffer answer;
     const duration left = std::max(deadline - env_.now(), interval);
-    const rpc_status asked = co_await self_.member().call(learner, lacks_method, index.view(), answer, left);
+    rpc_status asked;
+    if (self_.space().files.has_new_records())
+      asked = co_await self_.member().call(learner, new_records_method, {}, answer, left);
+    if (asked.ok()) asked = co_await self_.member().call(learner, lacks_method, index.view(), answer, left);
     if (asked.code() == errc::unknown_method) co_return fmt::format("node {} is of an older version", learner);
     const missing_files missing = asked.ok() ? decoded<missing_files>(answer.view()) : missing_files();
     if (missing.has_applied && missing.count == 0) co_return std::string();

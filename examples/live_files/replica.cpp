@@ -2,6 +2,8 @@
 // and an inbox that places the group's.
 #include "live_files/replica.hpp"
 
+#include "live_files/unfinished.hpp"
+
 #include <lockstep/async/first_failure.hpp>
 #include <lockstep/raft/detail/node/lost_directory.hpp>
 
@@ -17,7 +19,7 @@ replica::replica(env& in, replica_options options, folder& users, folder& state)
       out_(space_, scanner_, transfers_),
       in_(space_, transfers_),
       old_(space_, transfers_),
-      journal_(space_.known) {
+      upgrade_(space_) {
   space_.look_at = std::bind_front(&scanner::add, &scanner_);
   space_.put_in_place = std::bind_front(&inbox::add, &in_);
   space_.known.applied = [this] { return space_.on.applied(); };
@@ -32,20 +34,18 @@ awaitable<void> replica::open(raft::node_options joining, std::string journal_di
   space_.on.member = co_await raft::basic_member<env, machine>::open(space_.on.in, joining, space_.files, with);
   co_await lockstep::detail::close_on_failure(raft::detail::list_folder(space_.on.in, joining), member().close());
   for (const method each : {content_method, sums_method, hold_method, history_method, restore_method, lacks_method,
-                            preview_method, listing_method, keep_method}) {
+                            preview_method, listing_method, keep_method, new_records_method}) {
+    if (each == new_records_method && !space_.options.knows_new_records) continue;
     member().service().on(each, [this, each](const rpc_request& in, rpc_reply& out) {
       if (each == listing_method || each == preview_method) out.allow_repeat();
       return answer(each, in.arguments, out.body());
     });
   }
-  co_await journal_.open(space_.on.in, journal_directory, std::min<std::uint64_t>(joining.log.segment_bytes, 1 << 20));
+  co_await space_.journal.open(journal_directory, std::min<std::uint64_t>(joining.log.segment_bytes, 1 << 20));
   co_await doubts_.check_folder();
-  // An ignored path is forgotten, so that it does not count as deleted when its pattern is dropped.
-  std::vector<std::string> ignored;
-  for (const auto& [path, each] : space_.known.all()) {
-    if (space_.ignores(path, each.disk.kind)) ignored.push_back(path);
-  }
-  for (const std::string& path : ignored) space_.known.erase(path);
+  space_.files.on_widened = [this, told_up_to = space_.known.upto()](const std::string& path, index_t at) {
+    if (at > told_up_to) space_.on_widened(path);
+  };
   space_.known.begin(space_.users);
   look_at_everything();
 }
@@ -65,7 +65,7 @@ awaitable<void> replica::run() {
 }
 
 awaitable<void> replica::run_parts() {
-  space_.tasks.spawn(journal_.run());
+  space_.tasks.spawn(space_.journal.run());
   space_.tasks.spawn(start());
   try {
     co_await space_.tasks.join_passing_cancellation();
@@ -77,17 +77,41 @@ awaitable<void> replica::run_parts() {
 awaitable<void> replica::start() {
   co_await space_.on.catch_up(space_.known.upto());
   space_.tasks.spawn(space_.on.follow_links());
-  // Contents that were held for another node before the restart may still be committed.
+  if (space_.options.knows_new_records) space_.tasks.spawn(upgrade_.run());
+  pin_unknown_contents();
+  space_.tasks.spawn(keep_house());  // it may have to make room for what follows
+  co_await settle_last_incarnation();
+  space_.tasks.spawn(out_.run());
+  space_.tasks.spawn(in_.run());
+}
+
+/// Contents that were held for another node before the restart may still be committed.
+void replica::pin_unknown_contents() {
   std::set<content_hash> unknown = space_.contents.hashes();
   for (const auto& [path, each] : space_.files.all().all()) unknown.erase(each.hash);
   for (const event& each : space_.files.past().all()) {
     if (each.before) unknown.erase(each.before->hash);
   }
   for (const content_hash& each : unknown) transfers_.pin(each);
+}
+
+awaitable<void> replica::settle_last_incarnation() {
+  seen& known = space_.known;
+  const bool was_busy = !known.notes().empty() || !known.doubts().empty();
+  if (std::ranges::any_of(known.notes(), [](const auto& each) { return each.second.is == work_note::of::send; }))
+    co_await space_.changes.fence(space_.options.id);
+  const machine& files = space_.files;
+  co_await settle_unfinished(known, files.all(), files.past(), space_.options.id, space_.users, space_.state);
+  // An ignored path is forgotten, so that it does not count as deleted when its pattern is dropped.
+  std::vector<std::string> ignored;
+  for (const auto& [path, each] : known.all()) {
+    if (space_.ignores(path, each.disk.kind)) ignored.push_back(path);
+  }
+  for (const std::string& path : ignored) known.erase(path);
   co_await doubts_.check_files();
-  space_.tasks.spawn(out_.run());
-  space_.tasks.spawn(in_.run());
-  co_await keep_house();
+  if (was_busy) co_await space_.journal.store();
+  space_.contents.rescue_all();
+  if (was_busy) look_at_everything();
 }
 
 awaitable<void> replica::close() {
@@ -95,7 +119,7 @@ awaitable<void> replica::close() {
   co_await failure.of(close_parts());
   (void)co_await member().node().hand_over(1s);
   co_await failure.of(member().close());
-  co_await failure.of(journal_.close());
+  co_await failure.of(space_.journal.close());
   failure.rethrow();
 }
 
@@ -111,7 +135,7 @@ awaitable<void> replica::finish_refill() {
   if (!doubts_.can_finish()) co_return;
   co_await space_.known.checkpoint(space_.users);
   if (!space_.known.is_written()) co_return;
-  co_await journal_.sync();
+  co_await space_.journal.sync();
   doubts_.finish();
 }
 
@@ -121,7 +145,7 @@ awaitable<void> replica::keep_house() {
     try {
       co_await old_.tidy();
       (void)space_.contents.flush();
-      co_await journal_.keep_up();
+      co_await space_.journal.keep_up(space_.users);
       if (seconds % 600 == 0) space_.contents.drop_partials((space_.on.wall_now() - 1h).time_since_epoch().count());
       if (seconds % 30 == 0) co_await space_.known.checkpoint(space_.users);
       co_await finish_refill();

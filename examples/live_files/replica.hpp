@@ -4,7 +4,7 @@
 #include "live_files/inbox.hpp"
 #include "live_files/old_versions.hpp"
 #include "live_files/outbox.hpp"
-#include "live_files/seen_journal.hpp"
+#include "live_files/upgrade.hpp"
 
 namespace lockstep::live_files {
 
@@ -29,6 +29,7 @@ class replica {
   [[nodiscard]] raft::basic_member<env, machine>& member() noexcept { return *space_.on.member; }
   [[nodiscard]] const inbox& incoming() const noexcept { return in_; }
   [[nodiscard]] const transfers& contents() const noexcept { return transfers_; }
+  [[nodiscard]] const upgrade& versions() const noexcept { return upgrade_; }
   /// Paths that are to be compared, or whose edits are on their way.
   [[nodiscard]] std::size_t to_send() const noexcept { return scanner_.waiting() + space_.busy.size(); }
   /// Paths that may differ from the other nodes', and why.
@@ -38,6 +39,8 @@ class replica {
   awaitable<void> run_parts();
   awaitable<void> close_parts();
   awaitable<void> start();
+  awaitable<void> settle_last_incarnation();
+  void pin_unknown_contents();
   awaitable<void> keep_house();
   awaitable<void> finish_refill();
   /// Serves a method of protocol.hpp, except status and verify.
@@ -51,7 +54,7 @@ class replica {
   outbox out_;
   inbox in_;
   old_versions old_;
-  seen_journal journal_;
+  upgrade upgrade_;
 };
 
 }  // namespace lockstep::live_files

@@ -30,6 +30,8 @@ std::deque<edit> edits_back_to(const machine& files, index_t at, const std::stri
     made.path = path;
     made.base = now ? now->version : 0;
     made.is = was;
+    if (now) made.was = *now;
+    made.is_anew = was.has_value();
   }
   // The folders above a restored path come back with their modes.
   const bool puts_any = !all.empty() && all.back().is;
@@ -80,7 +82,9 @@ awaitable<std::string> attach_content(transfers& contents, edit& to) {
 }
 
 awaitable<void> commit_restored(workspace& of, change& made, restore_result& result) {
-  const std::vector<verdict> verdicts = co_await of.commit(made);
+  std::optional<std::vector<verdict>> answer;
+  while (!answer) answer = co_await of.commit(made);
+  const std::vector<verdict>& verdicts = *answer;
   for (std::size_t i = 0; i < verdicts.size(); ++i) {
     if (verdicts[i].is == verdict::what::taken) {
       ++result.changed;

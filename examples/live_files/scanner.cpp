@@ -21,8 +21,9 @@ static bool is_append(const known_item* known, std::string_view content) {
 
 void scanner::add(const std::string& path, hint what) {
   // A moved file should be found before it counts as removed, so that its content is not sent again.
-  const duration wait = what == hint::growing ? 200ms : what == hint::gone ? 20ms : 0ms;
+  const duration wait = what == hint::growing ? 200ms : what == hint::gone ? deletion_brake::pause_per_item : 0ms;
   const time_point now = of_.on.now();
+  if (what == hint::gone) note_missing(path);
   const auto [found, is_new] = due_.try_emplace(path, due_path{.at = time_point::max(), .growing_since = now});
   due_path& due = found->second;
   due.was_written |= what == hint::growing || what == hint::written;
@@ -84,9 +85,12 @@ awaitable<std::vector<finding>> scanner::next(std::size_t most_bytes) {
     // Removals wait for the rest of a renamed tree, however long that takes, but only briefly for other edits.
     const time_point due = next_due();
     if (listed_.empty()) expects_news_ = false;
-    if ((due > of_.on.now() && !expects_news_) || of_.on.now() > gone_since_ + 5s) find_removed(gone_, found);
+    const time_point released = brake_.released_at(gone_, of_.known);
+    const bool has_waited = (due > of_.on.now() && !expects_news_) || of_.on.now() > gone_since_ + 5s;
+    if (has_waited && released <= of_.on.now()) find_removed(gone_, found);
     if (!found.all.empty()) co_return std::move(found.all);
-    const time_point wake = gone_.empty() && listed_.empty() ? next_due() : of_.on.now();
+    const time_point wake =
+        !listed_.empty() ? of_.on.now() : std::min(next_due(), gone_.empty() ? time_point::max() : released);
     if (wake > of_.on.now()) {
       co_await path_due_.wait(wake);
     } else {
@@ -176,6 +180,7 @@ std::optional<finding> scanner::compare(const std::string& path, const due_path&
   const known_item* const known = of_.known.find(path);
   const bool is_left_out = disk && (disk->kind == item_kind::other || of_.ignores(path, disk->kind));
   if (is_left_out) skipped_[path] = of_.ignores(path, disk->kind) ? "ignored" : "a pipe, a socket or a device";
+  if (!disk && why.is_listed) note_missing(path);
   if (!disk) gone_.insert(path);
   if (!disk && known && why.is_listed) expects_news_ = true;
   if (!disk || is_left_out) {
@@ -191,7 +196,7 @@ std::optional<finding> scanner::compare(const std::string& path, const due_path&
   }
   if (path.empty()) return std::nullopt;
   // A write within one tick of the clock does not show in the stamp.
-  if (!has_changed && !why.was_written && !of_.known.is_in_doubt(path)) {
+  if (!has_changed && !why.was_written && !known->is_young) {
     of_.put_in_place(path);
     return std::nullopt;
   }
@@ -202,7 +207,6 @@ std::optional<finding> scanner::compare(const std::string& path, const due_path&
   finding found;
   found.disk = disk;
   found.what.path = path;
-  found.what.base = known ? known->version : 0;
   found.what.is = item_of(*disk);
   if (disk->kind == item_kind::file) return read_file(std::move(found), why);
   if (disk->kind == item_kind::folder && !known) found.what.content = former_path(*disk);
@@ -251,8 +255,7 @@ std::optional<finding> scanner::read_file(finding found, const due_path& why) {
   }
   is.size = content.size();
   is.hash = hash_of(as_bytes(content));
-  // Such a young stamp may stay the same over another write. Without its ctime, the next comparison reads the file.
-  if (age < tick) found.disk->changed_ns = 0;
+  found.is_young = age < tick;
   if (!is_edit(found)) return std::nullopt;
   if (is_append(of_.known.find(path), content)) {
     found.what.way = content_way::beside;
@@ -275,7 +278,7 @@ std::string scanner::former_path(const stamp& folder) const {
 const known_item* scanner::find_renamed(const finding& found) {
   const known_item* former = nullptr;
   for (const std::string& other : of_.known.paths_of(found.disk->inode)) {
-    if (other == found.what.path || of_.known.is_in_doubt(other)) continue;
+    if (other == found.what.path) continue;
     const known_item& was = *of_.known.find(other);
     if (!was.disk.is_same_file(*found.disk) || was.disk.mode != found.disk->mode) {
       if (!due_.contains(other) && !gone_.contains(other)) add(other, hint::gone);
@@ -306,7 +309,7 @@ awaitable<void> scanner::hash_renamed(std::string path, stamp disk, time_point r
   for (const std::string& other : of_.known.paths_of(disk.inode)) {
     if (other == path) continue;
     known_item was = *of_.known.find(other);
-    if (!read || read->hash != was.hash || !was.disk.is_same_file(disk) || of_.known.is_in_doubt(other)) continue;
+    if (!read || read->hash != was.hash || !was.disk.is_same_file(disk) || of_.busy.contains(other)) continue;
     was.disk.changed_ns = disk.changed_ns;
     of_.known.set(other, was);
     if (was.disk.mode == disk.mode) next = hint::found;
@@ -319,29 +322,15 @@ bool scanner::needs_content(const edit& of) {
 }
 
 bool scanner::is_edit(const finding& found) {
+  const std::string& path = found.what.path;
   const std::optional<index_t> version = earlier_version(found);
-  const bool is_set_aside = !version && may_be_outdated(found) && set_aside(found.what.path);
-  doubts_.clear(found.what.path);
-  if (!version) return !is_set_aside;
-  of_.known.set(found.what.path, {*found.disk, found.what.is->hash, *version});
-  of_.put_in_place(found.what.path);
-  return false;
-}
-
-/// Renames an item to a conflict copy. The tree would not make one if this node wrote the current version.
-bool scanner::set_aside(const std::string& path) {
-  const std::size_t name = path.rfind('/') + 1;  // 0 when there is none
-  std::string copy = path;
-  // Counts down, because later records name their own copies.
-  for (index_t at = of_.on.applied(); of_.files.all().find(copy) || of_.users.look(copy); --at) {
-    copy = path.substr(0, name) + conflict_name(path.substr(name), of_.options.id, at);
-  }
-  if (of_.users.move(path, of_.users, copy, move_mode::no_replace)) return false;
-  doubts_.clear_tree(path);
-  of_.known.erase(path);
+  const item* const agreed = of_.files.all().find(path);
+  if (version && agreed && doubts_.suspects(path) && is_wider(*agreed, *found.what.is)) of_.on_widened(path);
+  doubts_.clear(path);
+  if (!version) return true;
+  of_.known.set(path, found.as_known(*version));
   of_.put_in_place(path);
-  add(copy, hint::unknown);
-  return true;
+  return false;
 }
 
 /// @return the file's version; 0 if replacing it loses no content; nothing if a user may have made it.
@@ -353,30 +342,17 @@ std::optional<index_t> scanner::earlier_version(const finding& found) const {
   const known_item* const known = of_.known.find(path);
   const bool is_same_file = known && known->disk.is_same_file(*found.disk) && known->disk.mode == is.mode;
   if (is_same_file && known->hash == is.hash) return known->version;
-  if (!agreed) return std::nullopt;
-  if (agreed->has_content_of(is) && may_be_outdated(found)) return 0;
-  const bool is_emptied = known && is.kind == item_kind::file && is.size == 0 && agreed->size != 0;
-  return is_emptied && of_.known.is_in_doubt(path) ? std::optional<index_t>(0) : std::nullopt;
-}
-
-/// Whether a backup, a power loss or a crash may have left this item in place of the group's. A user may have put it
-/// there just as well, so neither may replace the other.
-bool scanner::may_be_outdated(const finding& found) const {
-  const std::string& path = found.what.path;
-  const item& is = *found.what.is;
-  const item* const agreed = of_.files.all().find(path);
-  if (!agreed) return false;
-  if (doubts_.suspects(path) || of_.awaits_own_copy(path)) return true;
-  const known_item* const known = of_.known.find(path);
-  if (of_.known.is_in_doubt(path)) {
-    const bool may_be_damaged = known && known->disk.is_same_file(*found.disk) && known->hash != is.hash;
-    return may_be_damaged || of_.files.past().version_of(path, is, 0) != 0;
-  }
-  const bool is_behind = known && known->version != 0 && known->version != agreed->version;
-  return is_behind && of_.files.past().version_of(path, is, known->version) != 0;  // placed just before a crash
+  return agreed && agreed->has_content_of(is) && doubts_.suspects(path) ? std::optional<index_t>(0) : std::nullopt;
 }
 
 // --- removed items
+
+void scanner::note_missing(const std::string& path) {
+  const known_item* const known = of_.known.find(path);
+  if (!known || gone_.contains(path) || of_.busy.contains(path)) return;
+  if (gone_.empty()) brake_.begin(of_.on.now(), of_.on.applied());
+  brake_.note(*known, of_.on.now());
+}
 
 void scanner::find_removed(std::set<std::string>& among, batch& into) {
   for (std::size_t left = most_edits; left != 0 && !among.empty() && !into.is_full(); --left) {
@@ -397,13 +373,11 @@ std::optional<finding> scanner::find_removal(const std::string& path) {
   }
   const std::size_t listed = listed_.size();
   add_below(skipped_, path);
-  // A power loss may have removed it, or a conflict copy is due there.
-  const bool is_void = of_.known.is_in_doubt(path) || (of_.known.find(path) && of_.awaits_own_copy(path));
-  if (!of_.known.find(path) || is_void) add_below(of_.known.all(), path);  // forgotten with it
-  expects_news_ |= listed_.size() != listed;
-  if (is_void) of_.forget(path);
   const known_item* const known = of_.known.find(path);
+  if (!known) add_below(of_.known.all(), path);
+  expects_news_ |= listed_.size() != listed;
   if (!known) {
+    of_.look_above(path);
     of_.put_in_place(path);
     return std::nullopt;
   }
@@ -412,12 +386,11 @@ std::optional<finding> scanner::find_removal(const std::string& path) {
     return std::nullopt;
   }
   // If the folder was moved away or is not mounted, its files do not count as removed.
-  if (!of_.users.is_there()) return std::nullopt;
+  if (!of_.users.is_there() || !of_.state.is_there()) return std::nullopt;
   if (known->disk.kind == item_kind::folder && waits_for_children(path)) return std::nullopt;
   going_.insert(path);
   finding found;
   found.what.path = path;
-  found.what.base = known->version;
   return found;
 }
 
@@ -426,9 +399,11 @@ bool scanner::waits_for_children(const std::string& path) {
   const std::string below = path + "/";
   const seen::items& all = of_.known.all();
   bool waits = false;
-  // An edit that is on its way is not noted yet, and its path gets no event of its own.
+  // An edit that is on its way would make the folder again, and its path gets no event of its own.
   for (auto each = of_.busy.lower_bound(below); each != of_.busy.end() && each->starts_with(below); ++each) {
-    if (!going_.contains(*each)) add(*each, hint::found);
+    if (going_.contains(*each)) continue;
+    add(*each, hint::found);
+    waits = true;
   }
   for (auto each = all.lower_bound(below); each != all.end() && each->first.starts_with(below); ++each) {
     if (going_.contains(each->first)) continue;

@@ -1,6 +1,7 @@
 // scanner: compares paths of the folder with what was last seen there, and finds the users' edits.
 #pragma once
 
+#include "live_files/deletion_brake.hpp"
 #include "live_files/doubts.hpp"
 #include "live_files/work_queue.hpp"
 
@@ -12,8 +13,14 @@ enum class sweep : std::uint8_t {
 };
 
 struct finding {
-  edit what;                  ///< with content_way::beside, the outbox reads the file
+  edit what;                  ///< without its base. With content_way::beside, the outbox reads the file
   std::optional<stamp> disk;  ///< nothing: a removal
+  bool is_young = false;      ///< see known_item
+
+  /// For an item that is there.
+  [[nodiscard]] known_item as_known(index_t version) const {
+    return {*disk, what.is->hash, version, what.is->target, is_young};
+  }
 };
 
 /// Thread safety: none.
@@ -76,8 +83,7 @@ class scanner {
   void skip(const std::string& path, std::error_code why);
   void descend(const std::string& path);
   bool waits_for_children(const std::string& path);
-  bool set_aside(const std::string& path);
-  [[nodiscard]] bool may_be_outdated(const finding& found) const;
+  void note_missing(const std::string& path);
   [[nodiscard]] std::optional<index_t> earlier_version(const finding& found) const;
   template <class Map>
   void add_below(const Map& paths, const std::string& path);
@@ -92,6 +98,7 @@ class scanner {
   std::set<std::string> with_content_;  // whose content the other nodes no longer have
   std::set<std::string> gone_;          // found missing
   time_point gone_since_{};
+  deletion_brake brake_;
   std::set<std::string> renamed_;  // the old paths of files in the record that is being made
   std::set<std::string> going_;    // removed by that record
   work_queue hashing_;

@@ -1,6 +1,7 @@
 #include "live_files/seen.hpp"
 
 #include "live_files/protocol.hpp"
+#include "live_files/reading.hpp"
 
 #include <algorithm>
 
@@ -20,6 +21,28 @@ std::vector<std::string> paths_under(const std::set<std::pair<Key, std::string>>
 
 }  // namespace
 
+item known_item::as_item() const {
+  item made = item_of(disk);
+  made.hash = hash;
+  made.target = target;
+  return made;
+}
+
+edit edit_between(const std::string& path, const known_item* was, const std::optional<known_item>& is) {
+  edit made;
+  made.path = path;
+  if (was) made.base = was->version;
+  if (was) made.was = was->as_item();
+  if (is) made.is = is->as_item();
+  made.is_anew = is && !(was && was->disk.is_same_inode(is->disk));
+  return made;
+}
+
+std::optional<known_item> seen::copy_of(const std::string& path) const {
+  const known_item* const found = find(path);
+  return found ? std::optional(*found) : std::nullopt;
+}
+
 const known_item* seen::find(const std::string& path) const {
   const auto found = items_.find(path);
   return found == items_.end() ? nullptr : &found->second;
@@ -36,20 +59,12 @@ void seen::take(const record& next) {
   const std::string& path = next.path;
   upto_ = std::max(upto_, next.upto);
   round_ = std::max(round_, next.round + (path.empty() ? 1 : 0));
-  if (path.empty()) {
-    // A compacted journal begins with some records whose boot is unknown. They have been rewritten.
-    const std::string boot_before = std::exchange(boot_id_, next.boot_id);
-    if (!boot_before.empty() && boot_before != next.boot_id) {
-      for (const auto& [each, round] : unsynced_) in_doubt_.insert(each);
-    }
-    root_ = next.now ? next.now->disk : stamp();
-    durable_round_ = next.round;
-    std::erase_if(unsynced_, [this](const auto& each) { return each.second <= durable_round_; });
-    return;
-  }
-  in_doubt_.erase(path);
-  if (next.is_in_doubt) in_doubt_.insert(path);
-  if (next.round > durable_round_) unsynced_[path] = next.round;
+  if (path.empty()) return take_root(next);
+  doubts_.erase(path);
+  if (next.is_in_doubt) doubts_[path] = {{next.now, false, 0}};
+  if (next.round > durable_round_) add_state(next);
+  notes_.erase(path);
+  if (next.note) notes_.emplace(path, *next.note);
   if (const auto old = items_.extract(path)) {
     inodes_.erase({old.mapped().disk.inode, path});
     files_.erase({old.mapped().hash, path});
@@ -58,6 +73,34 @@ void seen::take(const record& next) {
   items_.emplace(path, *next.now);
   inodes_.emplace(next.now->disk.inode, path);
   if (next.now->disk.kind == item_kind::file) files_.emplace(next.now->hash, path);
+}
+
+void seen::take_root(const record& next) {
+  // A compacted journal begins with some records whose boot is unknown. They have been rewritten.
+  const std::string boot_before = std::exchange(boot_id_, next.boot_id);
+  if (!boot_before.empty() && boot_before != next.boot_id) doubts_.merge(std::exchange(unsynced_, {}));
+  root_ = next.now ? next.now->disk : stamp();
+  has_notes_ = next.has_notes;
+  durable_round_ = next.round;
+  const auto is_durable = [this](const state& each) { return each.round <= durable_round_; };
+  std::erase_if(unsynced_, [&](const auto& each) { return is_durable(each.second.back()); });
+  for (auto& [path, all] : unsynced_) {
+    const auto first_unsynced = std::ranges::find_if_not(all, is_durable);
+    if (first_unsynced != all.begin()) all.erase(all.begin(), first_unsynced - 1);
+  }
+}
+
+void seen::add_state(const record& next) {
+  std::vector<state>& all = unsynced_[next.path];
+  if (all.empty()) all.push_back({copy_of(next.path), false, 0});
+  if (all.back().is != next.now) {
+    const auto ended = notes_.find(next.path);
+    const work_note* const note = ended == notes_.end() ? nullptr : &ended->second;
+    const bool is_placed = note && note->is == work_note::of::placement &&
+                           (note->next ? next.now && next.now->version == note->next->version : !next.now);
+    all.push_back({next.now, is_placed, 0});
+  }
+  all.back().round = next.round;
 }
 
 void seen::write(record next) {
@@ -77,7 +120,7 @@ void seen::offer(const record& next) {
 seen::record seen::root_record() const {
   known_item root;
   root.disk = root_;
-  return {"", root, upto_, durable_round_, boot_id_, false};
+  return {"", root, upto_, durable_round_, boot_id_, false, std::nullopt, has_notes_};
 }
 
 bool seen::describes(const folder& it) const {
@@ -96,25 +139,34 @@ void seen::begin(const folder& of) {
 void seen::set(const std::string& path, const known_item& now) { write({path, now, 0, round_, "", false}); }
 
 void seen::erase(const std::string& path) {
-  if (items_.contains(path) || is_in_doubt(path)) write({path, std::nullopt, 0, round_, "", false});
+  if (items_.contains(path) || notes_.contains(path) || doubts_.contains(path))
+    write({path, std::nullopt, 0, round_, "", false});
+}
+
+void seen::note(const std::string& path, work_note next) {
+  write({path, copy_of(path), 0, round_, "", false, std::move(next)});
+}
+
+void seen::drop_note(const std::string& path) {
+  if (notes_.contains(path)) write({path, copy_of(path), 0, round_, "", false});
+}
+
+void seen::begin_notes() {
+  if (!std::exchange(has_notes_, true)) write(root_record());
 }
 
 std::vector<std::string> seen::paths_to_rewrite() const {
   std::vector<std::string> all{""};
   for (const auto& [path, now] : items_) all.push_back(path);
-  // A power loss can bring an erased path back.
-  for (const auto& [path, round] : unsynced_) {
-    if (!items_.contains(path)) all.push_back(path);
-  }
-  for (const std::string& path : in_doubt_) {
+  for (const auto& [path, note] : notes_) {
     if (!items_.contains(path)) all.push_back(path);
   }
   return all;
 }
 
 void seen::rewrite(const std::string& path) {
-  record now{path, std::nullopt, upto_, unsynced_.contains(path) ? round_ : 0, "", is_in_doubt(path)};
-  if (const known_item* const known = find(path)) now.now = *known;
+  record now{path, copy_of(path), upto_, unsynced_.contains(path) ? round_ : 0, "", false};
+  if (const auto found = notes_.find(path); found != notes_.end()) now.note = found->second;
   offer(path.empty() ? root_record() : now);
 }
 

@@ -7,9 +7,47 @@
 #include "live_files/page.hpp"
 #include "live_files/reading.hpp"
 
+#include <fmt/format.h>
+
 namespace lockstep::live_files {
 
 using examples::escape;
+using namespace std::chrono_literals;
+
+static bool is_recent(const deletion_run& run, wall_time now, duration age) {
+  return run.files != 0 && duration(run.last_ns) + age > now.time_since_epoch();
+}
+
+/// The path as an argument of live_ctl in a shell. One that a terminal cannot show gives way to a folder above it.
+static std::string as_argument(std::string path) {
+  while (escape(path) != path) path = parent_of(path);
+  if (path.empty()) return "";
+  std::string quoted = path.starts_with('-') ? " './" : " '";
+  for (const char each : path) quoted += each == '\'' ? std::string("'\\''") : std::string(1, each);
+  return quoted + "'";
+}
+
+std::string node::describe(const deletion_run& run) {
+  return fmt::format("node {} has deleted {} {}; to undo that: live_ctl restore --at {}{}", run.author, run.files,
+                     run.files == 1 ? "file" : "files", run.before, as_argument(run.within));
+}
+
+std::string node::notice() {
+  std::string all = watcher_.is_incomplete() ? watcher::too_few_watches : "";
+  const auto add = [&all](const std::string& text) { all += (all.empty() ? "" : "; ") + text; };
+  if (!self_.space().known.is_written()) add("the journal has no room: edits from and to this node wait");
+  for (const auto& [id, why] : self_.versions().unconfirmed()) {
+    if (!self_.space().files.has_new_records()) {
+      add(fmt::format("this group writes the records of 0.4.0 until node {} runs a later version", id));
+    } else if (why == errc::unknown_method) {
+      add(
+          fmt::format("node {} is of an older version, and skips this group's changes: upgrade it, and give it a new "
+                      "--state",
+                      id));
+    }
+  }
+  return all;
+}
 
 std::string node::trouble() {
   const std::string found = fault();
@@ -18,8 +56,12 @@ std::string node::trouble() {
 
 std::string node::fault() {
   if (users_->is_there() && store_->is_there()) return escape(self_.member().node().status().trouble);
-  return escape(users_->is_there() ? options_.store : options_.folder) +
-         " is gone: nothing is deleted elsewhere for that; start this node again when it is back";
+  std::string text = escape(users_->is_there() ? options_.store : options_.folder) +
+                     " is gone: nothing is deleted elsewhere for that; start this node again when it is back";
+  const auto& runs = self_.space().files.deleted().last_runs();
+  if (const auto own = runs.find(options_.id); own != runs.end() && is_recent(own->second, env_.wall_now(), 1h))
+    text += ". Within the last hour, " + describe(own->second);
+  return text;
 }
 
 std::string node::not_ready() {
@@ -42,7 +84,9 @@ node::json node::status() {
   told["to_place"] = self_.incoming().waiting();
   told["trouble"] = trouble();
   told["not_ready"] = not_ready();
-  told["notice"] = watcher_.is_incomplete() ? watcher::too_few_watches : "";
+  told["notice"] = notice();
+  const std::optional<deletion_run>& deleted = self_.space().files.deleted().last_mass();
+  told["mass_deletion"] = deleted && is_recent(*deleted, env_.wall_now(), 24h) ? describe(*deleted) : "";
   told["stored_bytes"] = self_.space().contents.bytes();
   told["received_bytes"] = self_.contents().counters().received_bytes;
   told["reused_bytes"] = self_.contents().counters().reused_bytes;

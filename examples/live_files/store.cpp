@@ -37,7 +37,12 @@ store::store(folder& state) : state_(state) {
     if (name.starts_with("part-")) keep_if_whole(path);
     if (!name.starts_with("tmp-")) continue;
     last_temporary_ = std::max<std::uint64_t>(last_temporary_, std::strtoull(name.c_str() + 4, nullptr, 10));
-    rescue(path);
+  }
+}
+
+void store::rescue_all() {
+  for (const std::string& name : state_.list("stage")) {
+    if (name.starts_with("tmp-")) rescue("stage/" + name);
   }
 }
 

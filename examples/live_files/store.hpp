@@ -42,6 +42,8 @@ class store {
   void retain_synced(const content_hash& hash);
   /// Takes over the file at a temporary path, and reads it to learn its hash.
   void rescue(const std::string& from);
+  /// The same for all that the last incarnation has left. Until then they show how far its placements came.
+  void rescue_all();
 
   [[nodiscard]] bool has_fresh(const content_hash& hash) const;
   /// @return null: it is not here.

@@ -1,5 +1,7 @@
 #include "live_files/tree.hpp"
 
+#include "live_files/merge.hpp"
+
 #include <algorithm>
 #include <string_view>
 
@@ -70,6 +72,11 @@ bool tree::has_children(const std::string& path) const {
   return next != items_.end() && next->first.starts_with(path + "/");
 }
 
+bool tree::would_orphan(const std::string& path, const item& next) const {
+  const item* const now = find(path);
+  return now && now->kind == item_kind::folder && next.kind != item_kind::folder && has_children(path);
+}
+
 void tree::erase(items::iterator at) {
   if (at->second.kind == item_kind::file) {
     const auto count = contents_.find(at->second.hash);
@@ -85,18 +92,11 @@ void tree::note_if_conflict(const std::string& path) {
   if (original_of(name) != name) conflicts_.insert(path);
 }
 
-/// Whether the edit's author has seen the current item. A node has seen its own edits, even if it stopped before they
-/// were acknowledged.
-bool tree::is_current(const edit& of, const item* now, const context& by) {
-  if (!now) return of.base == 0;
-  return now->version == of.base || (now->author == by.author && of.base >= now->after);
-}
-
 void tree::set(const std::string& path, item to, const context& by) {
   const item* const now = find(path);
   to.version = by.at;
-  to.author = by.author;
-  to.after = !now ? 0 : now->author == by.author ? now->after : now->version;
+  to.author = by.of.author;
+  to.after = !now ? 0 : now->author == by.of.author ? now->after : now->version;
   by.changed.push_back({path, now ? std::optional(*now) : std::nullopt, to});
   if (to.kind == item_kind::file) ++contents_[to.hash];  // before the old content is released
   if (const auto old = items_.find(path); old != items_.end()) erase(old);
@@ -114,63 +114,74 @@ void tree::replace(items by) {
   }
 }
 
-std::vector<verdict> tree::apply(const change& of, index_t at, std::vector<difference>& changed) {
-  const context by{of.author, at, changed};
+std::vector<verdict> tree::apply(const change& of, index_t at, std::vector<difference>& changed,
+                                 std::vector<std::string>& widened) {
+  return apply_each(&tree::apply_edit, {of, at, changed, widened});
+}
+
+std::vector<verdict> tree::apply_each(verdict (tree::*rule)(const edit&, const context&), const context& by) {
   std::vector<verdict> all;
-  all.reserve(of.edits.size());
-  for (const edit& each : of.edits) {
+  all.reserve(by.of.edits.size());
+  for (const edit& each : by.of.edits) {
+    const bool is_file = each.is && each.is->kind == item_kind::file;
     if (!is_path(each.path)) {
       all.push_back({verdict::what::dropped, 0, {}});
+    } else if (is_file && each.way == content_way::known && !has_content(each.is->hash)) {
+      all.push_back({verdict::what::needs_content, 0, {}});
     } else {
-      all.push_back(each.is ? put(each, by) : remove(each, by));
+      all.push_back((this->*rule)(each, by));
     }
   }
   return all;
 }
 
-verdict tree::remove(const edit& wanted, const context& by) {
-  const auto now = items_.find(wanted.path);
-  if (now == items_.end()) return {verdict::what::taken, 0, {}};
-  // An edit beats a removal.
-  if (!is_current(wanted, &now->second, by) || has_children(wanted.path)) return {verdict::what::dropped, 0, {}};
-  by.changed.push_back({wanted.path, now->second, std::nullopt});
-  erase(now);
+verdict tree::apply_edit(const edit& wanted, const context& by) {
+  const merged result = merge(wanted, find(wanted.path));
+  if (wanted.is && result.stays) return put({wanted.path, wanted.base, wanted.is, {}, {}, wanted.was, true}, by);
+  verdict is = wanted.is || result.stays ? verdict{verdict::what::dropped, 0, {}} : remove(wanted.path, by);
+  // The removal may be a part of a rename.
+  if (result.widens && (wanted.was->kind == item_kind::folder || has_content(wanted.was->hash)))
+    by.widened.push_back(wanted.path);
+  return is;
+}
+
+verdict tree::remove(const std::string& path, const context& by) {
+  if (has_children(path)) return {verdict::what::dropped, 0, {}};
+  if (const auto now = items_.find(path); now != items_.end()) {
+    by.changed.push_back({path, now->second, std::nullopt});
+    erase(now);
+  }
   return {verdict::what::taken, 0, {}};
 }
 
-verdict tree::put(const edit& wanted, const context& by) {
-  const item& is = *wanted.is;
-  const bool needs_bytes = is.kind == item_kind::file && wanted.way == content_way::known && !has_content(is.hash);
-  if (needs_bytes) return {verdict::what::needs_content, 0, {}};
-  const std::string path = make_parents(wanted.path, by);
+verdict tree::put(edit wanted, const context& by) {
+  std::string path = make_parents(wanted.path, by);
+  if (path != wanted.path) wanted.base = 0;
   const item* const now = find(path);
-  if (now && now->has_content_of(is)) {
-    const bool is_newer = is_current(wanted, now, by) && (now->mode != is.mode || now->modified_ns != is.modified_ns);
-    if (is_newer) set(path, is, by);
-    return {verdict::what::taken, find(path)->version, {}};
+  merged result = merge(wanted, now);
+  if (would_orphan(path, *result.stays)) result = {*now, wanted.is};
+  if (result.widens) by.widened.push_back(path);
+  if (!now || !now->looks_like(*result.stays)) set(path, *result.stays, by);
+  if (result.copy) {
+    std::string beside = copy_beside(path, *result.copy, by);
+    const item* const taken = find(beside);
+    if (taken && !taken->has_content_of(*result.copy)) beside = free_conflict_path(path, by.of.author, by.at);
+    if (!find(beside)) set(beside, *result.copy, by);
+    path = std::move(beside);
   }
-  if (path == wanted.path && is_free_for(is, wanted, now, by)) {
-    set(path, is, by);
-    return {verdict::what::taken, by.at, {}};
-  }
-  if (!now) {
-    set(path, is, by);
-    return {verdict::what::kept_elsewhere, by.at, path};
-  }
-  std::string beside = copy_beside(path, is, by);
-  if (!find(beside)) set(beside, is, by);
-  return {verdict::what::kept_elsewhere, by.at, std::move(beside)};
+  const index_t version = find(path)->version;
+  if (path == wanted.path) return {verdict::what::taken, version, {}};
+  return {verdict::what::kept_elsewhere, version, std::move(path)};
 }
 
-bool tree::is_free_for(const item& wanted, const edit& as, const item* now, const context& by) const {
-  if (!now) return true;
-  if (!is_current(as, now, by)) return false;
-  const bool would_lose_children = now->kind == item_kind::folder && wanted.kind != item_kind::folder;
-  return !would_lose_children || !has_children(as.path);
+/// Counts down, because later records name their own copies.
+std::string tree::free_conflict_path(const std::string& original, node_id author, index_t at) const {
+  const auto [folder, name] = split_path(original);
+  while (find(folder + conflict_name(name, author, at))) --at;
+  return folder + conflict_name(name, author, at);
 }
 
-/// Returns the name for a conflict copy. Reuses an existing copy of the same edit, because its author may have stopped
-/// before it got the answer.
+/// Returns the name for a conflict copy. An existing copy with the same content is used again.
 std::string tree::copy_beside(const std::string& path, const item& like, const context& by) const {
   const auto [folder, name] = split_path(path);
   const std::string begin = folder + name.substr(0, extension_of(name)) + std::string(mark);
@@ -178,18 +189,19 @@ std::string tree::copy_beside(const std::string& path, const item& like, const c
     if (each->second.has_content_of(like) && each->first.find('/', begin.size()) == std::string::npos)
       return each->first;
   }
-  return folder + conflict_name(name, by.author, by.at);
+  return folder + conflict_name(name, by.of.author, by.at);
 }
 
 /// Creates the missing parents of `path`. @return the path, or a different one if a file or a link is in the way.
 std::string tree::make_parents(std::string path, const context& by) {
   item folder;
   folder.kind = item_kind::folder;
-  folder.mode = default_folder_mode;
   for (std::size_t slash = path.find('/'); slash != std::string::npos; slash = path.find('/', slash + 1)) {
     std::string parent = path.substr(0, slash);
     const item* const now = find(parent);
     if (now && now->kind == item_kind::folder) continue;
+    const auto named = by.of.folder_modes.find(parent);
+    folder.mode = named == by.of.folder_modes.end() ? default_folder_mode : named->second;
     if (now) {
       parent = copy_beside(parent, folder, by);
       path = parent + path.substr(slash);

@@ -1,4 +1,4 @@
-// tree: the replicated items of the shared folder. It decides which of two conflicting edits keeps the name. Pure.
+// tree: the replicated items of the shared folder. It applies each edit as merge.hpp says. Pure.
 //
 // A path is relative to the folder, with '/' between its parts.
 #pragma once
@@ -34,7 +34,7 @@ struct item {
   std::string target;            ///< of links
   index_t version = 0;           ///< the index of the record that wrote it
   node_id author = 0;
-  index_t after = 0;  ///< the last version that its author got from another node; later ones are its own
+  index_t after = 0;  ///< for old_records.hpp: the last version that its author got from another node
 
   /// Whether both have the same bytes, whatever their attributes.
   [[nodiscard]] bool has_content_of(const item& other) const {
@@ -46,11 +46,13 @@ struct item {
   }
 };
 
+inline bool is_wider(const item& one, const item& than) { return (one.mode & ~than.mode & 0777U) != 0; }
+
 /// How a file's content comes with an edit.
 enum class content_way : std::uint8_t {
   known,   ///< the tree has a file with the same content, or there is none
   inside,  ///< in edit::content
-  pieces,  ///< in earlier records, under edit::upload; written by older versions only
+  pieces,  ///< in earlier records, under old_edit::upload; written by older versions only
   beside,  ///< a majority holds it (transfers.hpp)
 };
 
@@ -60,22 +62,28 @@ struct edit {
   index_t base = 0;        ///< the version that this node had there before; 0: none
   std::optional<item> is;  ///< nothing: it was removed
   content_way way = content_way::known;
-  std::string content;  ///< of a new folder: the path from which it was renamed, if any
-  std::uint64_t upload = 0;
-  std::uint64_t pieces = 0;  ///< how many; zeros need none. See also set_clock_error()
+  std::string content;        ///< of a new folder: the path from which it was renamed, if any
+  std::optional<item> was{};  ///< what its folder had there before, also if that was no version of the tree
+  bool is_anew = false;       ///< a user has put another item there, though perhaps with the same content
 };
 
 /// Edits of one node. New items come before removals, so that a renamed file keeps its content.
 struct change {
   node_id author = 0;
   std::vector<edit> edits;
+  /// Of the folders above the edits, which another node may have removed. Left out if it is default_folder_mode.
+  std::map<std::string, std::uint32_t> folder_modes{};
+  /// How far log time is ahead of the author's wall clock. Log time never goes back, so a clock that was wrong once
+  /// leaves it wrong.
+  std::int64_t clock_error_ns = 0;
 };
 
 /// Limits of one change, so that it does not delay other edits for long. Long links allow more bytes.
 inline constexpr std::size_t most_edits = 1000;
 inline constexpr std::size_t most_record_bytes = 192 * 1024;
 inline std::size_t bytes_of(const edit& one) {
-  return one.path.size() + one.content.size() + (one.is ? one.is->target.size() : 0);
+  return one.path.size() + one.content.size() + (one.is ? one.is->target.size() : 0) +
+         (one.was ? one.was->target.size() : 0);
 }
 
 /// The mode of a missing folder that the tree makes for an item.
@@ -91,9 +99,9 @@ struct difference {
 /// The outcome of an edit.
 struct verdict {
   enum class what : std::uint8_t {
-    taken,           ///< the tree has it at its path, as `version`
+    taken,           ///< the tree has merged it into `version` at its path
     kept_elsewhere,  ///< another edit was first: it is at `path` now
-    dropped,         ///< it removes an item that another node has changed, or its path is invalid
+    dropped,         ///< another node has removed or rewritten the item, or the path is invalid
     needs_content,   ///< the tree no longer has this content: resend the edit with it
   };
   what is = what::taken;
@@ -109,7 +117,11 @@ class tree {
   /// Applies a change deterministically.
   /// @param at  the record's index, which becomes the version of the changed items.
   /// @param changed  gets each step.
-  std::vector<verdict> apply(const change& of, index_t at, std::vector<difference>& changed);
+  /// @param widened  gets the paths at which a merge has given more rights than a user had.
+  std::vector<verdict> apply(const change& of, index_t at, std::vector<difference>& changed,
+                             std::vector<std::string>& widened);
+  /// The same by the rules of old_records.hpp.
+  std::vector<verdict> apply_old(const change& of, index_t at, std::vector<difference>& changed);
 
   [[nodiscard]] const item* find(const std::string& path) const;
   [[nodiscard]] bool has_content(const content_hash& hash) const { return contents_.contains(hash); }
@@ -121,23 +133,28 @@ class tree {
   [[nodiscard]] const items& all() const noexcept { return items_; }
   /// The paths whose last part is a conflict name.
   [[nodiscard]] const std::set<std::string>& conflicts() const noexcept { return conflicts_; }
+  /// A path for a conflict copy, named after the record `at` or an earlier one.
+  [[nodiscard]] std::string free_conflict_path(const std::string& original, node_id author, index_t at) const;
   /// Replaces all items with those of a snapshot.
   void replace(items by);
 
  private:
   struct context {
-    node_id author;
+    const change& of;
     index_t at;
     std::vector<difference>& changed;
+    std::vector<std::string>& widened;
   };
 
-  verdict put(const edit& wanted, const context& by);
-  verdict remove(const edit& wanted, const context& by);
+  std::vector<verdict> apply_each(verdict (tree::*rule)(const edit&, const context&), const context& by);
+  verdict apply_edit(const edit& wanted, const context& by);
+  verdict apply_old_edit(const edit& wanted, const context& by);
+  verdict put(edit wanted, const context& by);
+  verdict remove(const std::string& path, const context& by);
   std::string make_parents(std::string path, const context& by);
-  [[nodiscard]] static bool is_current(const edit& of, const item* now, const context& by);
-  [[nodiscard]] bool is_free_for(const item& wanted, const edit& as, const item* now, const context& by) const;
   [[nodiscard]] std::string copy_beside(const std::string& path, const item& like, const context& by) const;
   [[nodiscard]] bool has_children(const std::string& path) const;
+  [[nodiscard]] bool would_orphan(const std::string& path, const item& next) const;
   void set(const std::string& path, item to, const context& by);
   void erase(items::iterator at);
   void note_if_conflict(const std::string& path);

@@ -7,7 +7,7 @@
 #include "live_files/machine.hpp"
 #include "live_files/proposer.hpp"
 #include "live_files/reading.hpp"
-#include "live_files/seen.hpp"
+#include "live_files/seen_journal.hpp"
 #include "live_files/store.hpp"
 
 #include <lockstep/async/task_group.hpp>
@@ -29,6 +29,7 @@ struct replica_options {
   /// Large files leave this much of the disk to the Raft log and to small files.
   std::uint64_t reserve_bytes = 64 << 20;
   std::uint64_t unsynced_bytes = recent_contents::default_budget;
+  bool knows_new_records = true;  ///< false: the simulator's stand-in for an older release
 };
 
 struct workspace {
@@ -42,6 +43,7 @@ struct workspace {
         on(in),
         changes(files, {std::bind_front(&host::now, &on), std::bind_front(&host::wall_now, &on),
                         std::bind_front(&host::commit, &on)}),
+        journal(in, known, options.syncs),
         tasks(in.get_executor()) {}
   workspace(const workspace&) = delete;
 
@@ -49,7 +51,8 @@ struct workspace {
   [[nodiscard]] file_ptr open_known(const content_hash& hash) const {
     for (const std::string& path : known.files_with(hash)) {
       file_ptr opened = open_if_readable(path);
-      if (opened && !known.is_in_doubt(path) && opened->look().is_same_file(known.find(path)->disk)) return opened;
+      if (opened && !known.doubts().contains(path) && opened->look().is_same_file(known.find(path)->disk))
+        return opened;
     }
     return nullptr;
   }
@@ -71,24 +74,34 @@ struct workspace {
     return options.ignored.matches(path, kind == item_kind::folder);
   }
 
-  /// Whether the tree has a conflict copy by this node there, which is not in the folder yet. The tree takes a node's
-  /// edit as the successor of its own items, so a user's change at that name would replace the copy unseen.
-  [[nodiscard]] bool awaits_own_copy(const std::string& path) const {
-    const item* const agreed = files.all().find(path);
-    if (!agreed || agreed->author != options.id || original_of(path) == path) return false;
-    const known_item* const placed = known.find(path);
-    return !placed || (placed->version < agreed->version && placed->hash != agreed->hash);
+  /// Notes that the path is about to get `next`, or to lose its item, unless an edit of it is in flight.
+  void note_placement(const std::string& path, std::optional<known_item> next, const std::string& side = "") {
+    if (busy.contains(path)) return;
+    const stamp stage = side.empty() ? stamp() : state.look(parent_of(side)).value_or(stamp());
+    known.note(path, {work_note::of::placement, std::move(next), 0, side, stage});
+  }
+  /// Whether that note still stands. Anything that the scanner finds there ends it.
+  [[nodiscard]] bool may_place(const std::string& path) const {
+    const auto found = known.notes().find(path);
+    return found != known.notes().end() && found->second.is == work_note::of::placement;
+  }
+  void drop_placement(const std::string& path) {
+    if (may_place(path)) known.drop_note(path);
   }
 
-  /// @return a verdict for each edit, when this node has applied them.
-  awaitable<std::vector<verdict>> commit(change& made) {
+  /// As proposer::commit().
+  awaitable<std::optional<std::vector<verdict>>> commit(change& made) {
     co_await recent.keep_copies(made, options.syncs);
     co_return co_await changes.commit(made);
   }
 
-  /// Forgets a path that has left the folder. The removal of its parent may have waited for that.
+  /// Forgets a path that has left the folder.
   void forget(const std::string& path) {
     known.erase(path);
+    look_above(path);
+  }
+  /// The removal of a folder waits for the paths in it.
+  void look_above(const std::string& path) const {
     if (const std::string above = parent_of(path); !above.empty()) look_at(above, hint::found);
   }
 
@@ -101,6 +114,7 @@ struct workspace {
   host on;
   proposer changes;
   seen known;
+  seen_journal journal;
 
   std::set<std::string> busy;  ///< paths whose edits are in flight
 
@@ -110,6 +124,8 @@ struct workspace {
   std::function<void(const std::string& path)> watch = [](const std::string&) {};
   /// Tells why missing files are restored instead of counting as deleted.
   std::function<void(const std::string& why)> on_refill = [](const std::string&) {};
+  /// Tells of an item that has more rights now than a user had given it.
+  std::function<void(const std::string& path)> on_widened = [](const std::string&) {};
   /// Tells where in the node's directory an ignored item of a deleted folder is now.
   std::function<void(const std::string& path, const std::string& to)> on_set_aside = [](auto&, auto&) {};
 

@@ -23,6 +23,7 @@ class daily_work {
 
     sim::fault_plan_options faults;
     faults.lasts = 20s;
+    faults.begin = random_.chance(0.3) ? plan_upgrade() : 0s;
     // Then only nodes without a user lose power, so the checker has less to excuse.
     if (random_.chance(0.6)) faults.families = faults.families.without(sim::fault_family::power_loss);
     // Each restart compares the whole folder, so a missed event shows only in the edits after the faults.
@@ -39,6 +40,7 @@ class daily_work {
     for (workplace& each : nodes_.sites) group::close_files(each);
     if (nodes_.sites.size() > founders) finish_adding();
     nodes_.settle();
+    run_.require(nodes_.files().has_new_records(), "the new records do not begin");
     for (const site* const each : nodes_.members) (void)each->running->space().contents.flush();  // due in a second
     nodes_.check.check_saved_texts(nodes_.members);
     nodes_.check.check_given_up_texts(nodes_.files());
@@ -57,6 +59,23 @@ class daily_work {
       workplace& at = nodes_.sites[random_.below(staffed_)];
       keep_working(at, at.workers.emplace_back(at.disk, trade, sim::random_stream(random_())));
     }
+  }
+
+  /// Stops the nodes one by one while the users work, and starts them as the new release. @return when that is over.
+  duration plan_upgrade() {
+    duration time = 2s;
+    for (node_id id = 1; id <= founders; ++id) {
+      workplace& each = nodes_.sites[id - 1];
+      each.is_upgraded = false;
+      time += duration(random_.below(1'000'000'000));
+      run_.in().at(time, [this, &each] {
+        const bool has_begun = each.running && each.running->space().files.has_new_records();
+        run_.require(!has_begun, "the new records begin before all nodes know them");
+        nodes_.interrupt(each, ending::stop);
+        each.is_upgraded = true;
+      });
+    }
+    return time + 2s;
   }
 
   /// Of any order of magnitude.

@@ -162,6 +162,14 @@ class episodes {
       const bool stays = is_whole || !is_within(path, "many");
       run_.require((nodes_.files().all().find(path) != nullptr) == stays, path + (stays ? " is deleted" : " stays"));
     }
+    if (is_whole) return;
+    for (const site* const each : nodes_.members) {
+      const std::optional<deletion_run>& told = each->running->space().files.deleted().last_mass();
+      const bool is_right = told && told->files == count && told->within == "many" && told->author == at.id;
+      run_.require(is_right, each->computer->name + " does not tell of the deletion");
+      const auto undone = nodes_.files().past().changed_since(told->before, "many");
+      run_.require(undone.size() == count + 1, "a restore would not bring all files back");
+    }
   }
 
   // --- disks and folders that are set back

@@ -41,6 +41,7 @@ class group {
     at.disk.now_ns = [this, &at] { return (sim::wall_begin + now() + at.computer->clock.wall_offset).count(); };
     at.disk.is_full = [this, &at] { return now() < at.full_until; };
     at.disk.on_event = std::bind_front(&group::hear, this, std::ref(at));
+    at.on_open = std::bind_front(&group::watch_node, this, std::ref(at));
     at.computer = &run_.add(name, [&at](sim::env& env) { return take_part(env, at); });
     return at;
   }
@@ -123,6 +124,17 @@ class group {
   awaitable<void> ask_for(replica& at, raft::change wanted) {
     const raft::group_answer done = co_await at.member().change(wanted, std::chrono::seconds(2));
     if (done.ok()) has_changed_ = wanted;
+  }
+
+  void watch_node(workplace& at, replica& node) {
+    seen& known = node.space().known;
+    known.append = [this, &at, &known, append = known.append, is_settled = false](bytes_view record) mutable {
+      is_settled |= known.notes().empty();  // the last incarnation's notes were checked when it wrote them
+      for (const auto& [path, each] : known.notes()) {
+        if (is_settled && each.is == work_note::of::send) check.on_send(at.id, path);
+      }
+      return append(record);
+    };
   }
 
   void hear(workplace& at, std::uint64_t above, const std::string& path, std::uint32_t mask) {

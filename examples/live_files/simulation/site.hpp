@@ -19,6 +19,7 @@ struct site {
   sim::node* computer = nullptr;
   duration longest_event_delay = std::chrono::milliseconds(500);
   std::uint64_t log_bytes = 8192;  ///< between two snapshots
+  bool is_upgraded = true;         ///< from its next start on
   /// Called when the replica has opened, and before it runs.
   std::function<void(replica&)> on_open = [](replica&) {};
 
@@ -32,6 +33,7 @@ inline awaitable<void> take_part(sim::env& env, site& at) {
   at.disk.wait_for_disk = [&env] { return sleep_for(env, std::chrono::microseconds(100 + env.random() % 20'000)); };
   replica_options options;
   options.id = at.id;
+  options.knows_new_records = at.is_upgraded;
   options.unsynced_bytes = 8 * store::room_for(0);
   replica self(env, options, at.disk.users(), at.disk.state());
   memory_watcher watcher(self.space(), at.longest_event_delay);

@@ -11,13 +11,16 @@ namespace lockstep::live_files {
 namespace {
 
 /// Node 1, which applies the changes of node 2.
-class live_machine : public testing::Test, public raft::snapshot_sink {
+class live_machine : public testing::Test, public raft::snapshot_sink, public raft::snapshot_source {
  protected:
   static content_hash hash_of_text(const std::string& text) { return hash_of(as_bytes(text)); }
 
   /// The file is named after its text.
   void save(index_t session, const std::string& text) { save(session, 2, text, text); }
   void save(index_t session, node_id author, const std::string& path, const std::string& text) {
+    (void)apply(files, session, to_command(saving(author, path, text)));
+  }
+  static change saving(node_id author, const std::string& path, const std::string& text) {
     change made{author, {}};
     edit& one = made.edits.emplace_back();
     one.path = path;
@@ -26,13 +29,29 @@ class live_machine : public testing::Test, public raft::snapshot_sink {
     one.is.emplace().kind = item_kind::file;
     one.is->size = text.size();
     one.is->hash = hash_of_text(text);
-    const byte_buffer command = to_command(made);
+    return made;
+  }
+  byte_buffer apply(machine& to, index_t session, const byte_buffer& command) {
     raft::entry next;
     next.at.index = ++last;
     next.session = session;
     next.payload = command.view();
     byte_buffer answer;
-    files.apply(next, answer);
+    to.apply(next, answer);
+    return answer;
+  }
+  void restore(machine& into, const std::string& snapshot) {
+    unread = snapshot;
+    asio::io_context io;
+    asio::co_spawn(io, into.restore(*this), [](const std::exception_ptr& failure) {
+      if (failure) std::rethrow_exception(failure);
+    });
+    io.run();
+  }
+  awaitable<std::size_t> read(mutable_bytes into) override {
+    const std::size_t count = unread.copy(reinterpret_cast<char*>(into.data()), into.size());
+    unread.erase(0, count);
+    co_return count;
   }
   void place(const std::string& text) { contents.drop(hash_of_text(text)); }
   /// @param meanwhile  runs when the snapshot first suspends.
@@ -48,6 +67,7 @@ class live_machine : public testing::Test, public raft::snapshot_sink {
   }
 
   std::string written;
+  std::string unread;
   index_t last = 0;
   test::temporary_directory directory;
   asio::thread_pool syncing{1};
@@ -66,8 +86,8 @@ TEST_F(live_machine, a_snapshot_stores_the_placed_contents_that_their_author_may
 }
 
 TEST_F(live_machine, a_change_that_is_applied_during_a_snapshot_waits_for_the_next_one) {
-  for (index_t session = 1; session <= 300; ++session) save(session, std::to_string(session));
-  take_snapshot([this] { save(1, "later"); });
+  for (node_id each = 2; each <= 300; ++each) save(each, each, std::to_string(each), std::to_string(each));
+  take_snapshot([this] { save(2, "later"); });
   EXPECT_EQ(written.find("later"), std::string::npos);
   place("later");
   take_snapshot();
@@ -87,16 +107,29 @@ TEST_F(live_machine, a_synced_content_replaces_a_copy_that_a_crash_may_have_left
   EXPECT_EQ(contents.bytes(), store::room_for(1));
 }
 
-TEST_F(live_machine, a_late_edit_of_a_killed_incarnation_is_noticed_whatever_the_sessions_ids) {
-  for (const index_t base : {index_t{0}, index_t{1} << 40}) {
-    const index_t killed = base + ++last;
-    const index_t restarted = base + ++last;
-    save(killed, 1, "file", "first");
-    save(restarted, 1, "file", "newest");
-    EXPECT_FALSE(files.was_overtaken("file", last - 1));
-    save(killed, 1, "file", "late");
-    EXPECT_TRUE(files.was_overtaken("file", last - 1)) << "with ids from " << base;
+TEST_F(live_machine, a_late_change_of_an_earlier_session_does_nothing_also_after_a_snapshot) {
+  save(8, 2, "newest", "a");
+  take_snapshot();
+  machine restored{contents, recent, 1};
+  restore(restored, written);
+  for (machine* const each : {&files, &restored}) {
+    EXPECT_TRUE(apply(*each, 7, to_command(saving(2, "late", "b"))).empty());
+    EXPECT_FALSE(apply(*each, 7, to_command(saving(3, "of another node", "c"))).empty());
+    EXPECT_FALSE(each->all().find("late"));
   }
+}
+
+TEST_F(live_machine, snapshots_are_those_of_the_last_release_until_the_new_records_begin) {
+  (void)apply(files, 7, to_command(old_proposal(saving(2, "a", "a"), files.all(), 0).record()));
+  take_snapshot();
+  const std::string old = std::exchange(written, "");
+  EXPECT_EQ(old.at(0), 2);
+  restore(files, old);
+  save(7, "b");
+  take_snapshot();
+  EXPECT_EQ(written.at(0), 3);
+  EXPECT_THROW(restore(files, old), std::system_error) << "its node has skipped the new records";
+  EXPECT_TRUE(files.all().find("b"));
 }
 
 TEST_F(live_machine, a_retried_change_does_not_store_a_placed_content_again) {

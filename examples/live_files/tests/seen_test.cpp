@@ -10,7 +10,7 @@
 namespace lockstep::live_files {
 namespace {
 
-TEST(live_seen, a_rewritten_journal_doubts_unsynced_paths_after_a_power_loss) {
+TEST(live_seen, a_rewritten_journal_has_the_notes_and_doubts_unsynced_paths_after_a_power_loss) {
   const test::temporary_directory directory;
   asio::thread_pool syncing{1};
   const std::unique_ptr<folder> users = open_posix_folder(directory.file(""), syncing);
@@ -19,8 +19,7 @@ TEST(live_seen, a_rewritten_journal_doubts_unsynced_paths_after_a_power_loss) {
   before.append = [](bytes_view) { return true; };
   before.begin(*users);
   before.set("kept", {});
-  before.set("erased", {});
-  before.erase("erased");
+  before.note("new", {work_note::of::send, known_item(), 7});
 
   seen after;
   before.append = [&](bytes_view record) {
@@ -29,14 +28,17 @@ TEST(live_seen, a_rewritten_journal_doubts_unsynced_paths_after_a_power_loss) {
   };
   for (const std::string& path : before.paths_to_rewrite()) before.rewrite(path);
   EXPECT_TRUE(after.describes(*users));
-  EXPECT_FALSE(after.is_in_doubt("kept"));
+  EXPECT_FALSE(after.doubts().contains("kept"));
+  EXPECT_EQ(after.notes().at("new").after, 7U);
+  EXPECT_FALSE(after.lacks_notes());
 
-  // The folder's record, as the next boot writes it.
+  // The folder's record, as a release without notes writes it in the next boot.
   after.load(value_bytes(std::tuple(std::string(), std::optional<known_item>(), index_t{1}, std::uint64_t{0},
                                     std::string("another boot"), false))
                  .view());
-  EXPECT_TRUE(after.find("kept") && after.is_in_doubt("kept"));
-  EXPECT_TRUE(!after.find("erased") && after.is_in_doubt("erased"));
+  EXPECT_TRUE(after.find("kept") && after.doubts().contains("kept"));
+  EXPECT_TRUE(!after.find("new") && after.doubts().contains("new"));
+  EXPECT_TRUE(after.lacks_notes());
 }
 
 TEST(live_seen, the_journal_gets_what_it_has_refused_when_it_has_room_again) {

@@ -1,71 +1,23 @@
 #include "live_files/tree.hpp"
 
+#include "live_files/tests/shared_tree.hpp"
+
 #include <gmock/gmock.h>
-#include <gtest/gtest.h>
 
-#include <string>
-#include <vector>
-
-namespace lockstep::live_files {
+namespace lockstep::live_files::rules_test {
 namespace {
 
 using testing::ElementsAre;
 using testing::IsEmpty;
-using what = verdict::what;
 
-item file(const std::string& text, std::int64_t modified_ns = 1) {
-  item made;
-  made.mode = 0644;
-  made.modified_ns = modified_ns;
-  made.size = text.size();
-  made.hash = {std::hash<std::string>()(text), 0};
-  return made;
-}
-item folder() {
-  item made;
-  made.kind = item_kind::folder;
-  made.mode = 0755;
-  return made;
-}
-
-struct shared_tree {
-  tree all;
-  index_t last = 0;
-  std::vector<difference> changed;
-
-  verdict apply(node_id author, edit one) {
-    changed.clear();
-    return all.apply(change{author, {std::move(one)}}, ++last, changed).front();
-  }
-  verdict put(node_id author, const std::string& path, index_t base, item is) {
-    edit made;
-    made.path = path;
-    made.base = base;
-    made.is = std::move(is);
-    made.way = content_way::inside;
-    return apply(author, std::move(made));
-  }
-  verdict remove(node_id author, const std::string& path, index_t base) {
-    edit made;
-    made.path = path;
-    made.base = base;
-    return apply(author, std::move(made));
-  }
-  [[nodiscard]] std::vector<std::string> paths() const {
-    std::vector<std::string> found;
-    for (const auto& [path, each] : all.all()) found.push_back(path);
-    return found;
-  }
+/// What holds under the old rules and the new ones.
+class live_tree : public testing::TestWithParam<bool> {
+ protected:
+  shared_tree of{GetParam()};
 };
+INSTANTIATE_TEST_SUITE_P(with_old_rules, live_tree, testing::Bool());
 
-std::vector<std::string> paths_in(const std::vector<difference>& steps) {
-  std::vector<std::string> paths;
-  for (const difference& each : steps) paths.push_back(each.path);
-  return paths;
-}
-
-TEST(live_tree, the_first_edit_keeps_the_name_and_the_second_is_kept_beside_it) {
-  shared_tree of;
+TEST_P(live_tree, the_first_edit_keeps_the_name_and_the_second_is_kept_beside_it) {
   const index_t base = of.put(1, "a.txt", 0, file("old")).version;
   EXPECT_EQ(of.put(1, "a.txt", base, file("first")).is, what::taken);
   const verdict second = of.put(2, "a.txt", base, file("second"));
@@ -79,18 +31,7 @@ TEST(live_tree, the_first_edit_keeps_the_name_and_the_second_is_kept_beside_it) 
   EXPECT_EQ(of.paths().size(), 2U);
 }
 
-TEST(live_tree, no_node_is_in_conflict_with_itself) {
-  shared_tree of;
-  const index_t base = of.put(1, "a", 0, file("old")).version;
-  (void)of.put(2, "a", base, file("second's first"));
-  EXPECT_EQ(of.put(2, "a", base, file("second's next")).is, what::taken) << "it did not hear of its first one";
-  EXPECT_EQ(of.put(1, "a", base, file("first's")).is, what::kept_elsewhere);
-  (void)of.put(1, "a", 3, file("first's, which has seen it"));
-  EXPECT_EQ(of.put(2, "a", base, file("second's last")).is, what::kept_elsewhere);
-}
-
-TEST(live_tree, an_edit_beats_a_removal_whichever_is_first) {
-  shared_tree of;
+TEST_P(live_tree, an_edit_beats_a_removal_whichever_is_first) {
   const index_t base = of.put(1, "a", 0, file("old")).version;
   (void)of.put(1, "a", base, file("new"));
   EXPECT_EQ(of.remove(2, "a", base).is, what::dropped);
@@ -101,18 +42,8 @@ TEST(live_tree, an_edit_beats_a_removal_whichever_is_first) {
   EXPECT_EQ(of.all.find("a")->hash, file("newer").hash);
 }
 
-TEST(live_tree, what_both_have_saved_alike_is_no_conflict) {
-  shared_tree of;
-  (void)of.put(1, "a", 0, file("same", 1));
-  EXPECT_EQ(of.put(2, "a", 0, file("same", 2)).version, 1U);
-  EXPECT_THAT(paths_in(of.changed), IsEmpty());
-  EXPECT_EQ(of.put(2, "a", 1, file("same", 2)).version, 3U) << "a new time of what is known is an edit";
-  EXPECT_EQ(of.all.find("a")->modified_ns, 2);
-}
-
-TEST(live_tree, a_folder_with_something_in_it_stays) {
-  shared_tree of;
-  const index_t folder_at = of.put(1, "d", 0, folder()).version;
+TEST_P(live_tree, a_folder_with_something_in_it_stays) {
+  const index_t folder_at = of.put(1, "d", 0, directory()).version;
   (void)of.put(2, "d/f", 0, file("x"));
   EXPECT_EQ(of.remove(1, "d", folder_at).is, what::dropped);
   EXPECT_EQ(of.put(1, "d", folder_at, file("y")).is, what::kept_elsewhere);
@@ -120,15 +51,13 @@ TEST(live_tree, a_folder_with_something_in_it_stays) {
   EXPECT_EQ(of.remove(1, "d", folder_at).is, what::taken);
 }
 
-TEST(live_tree, a_file_brings_the_folders_above_it_back) {
-  shared_tree of;
+TEST_P(live_tree, a_file_brings_the_folders_above_it_back) {
   (void)of.put(1, "a/b/f", 0, file("x"));
   EXPECT_THAT(of.paths(), ElementsAre("a", "a/b", "a/b/f"));
   EXPECT_THAT(paths_in(of.changed), ElementsAre("a", "a/b", "a/b/f"));
 }
 
-TEST(live_tree, a_file_in_the_place_of_a_folder_sends_the_folders_files_to_another_one) {
-  shared_tree of;
+TEST_P(live_tree, a_file_in_the_place_of_a_folder_sends_the_folders_files_to_another_one) {
   (void)of.put(1, "a", 0, file("x"));
   const verdict first = of.put(2, "a/f", 0, file("1"));
   const verdict second = of.put(2, "a/g", 0, file("2"));
@@ -136,8 +65,7 @@ TEST(live_tree, a_file_in_the_place_of_a_folder_sends_the_folders_files_to_anoth
   EXPECT_EQ(second.path, "a (conflict node2 2)/g");
 }
 
-TEST(live_tree, content_that_is_known_need_not_come_again) {
-  shared_tree of;
+TEST_P(live_tree, content_that_is_known_need_not_come_again) {
   edit renamed;
   renamed.path = "b";
   renamed.is = file("x");
@@ -146,7 +74,7 @@ TEST(live_tree, content_that_is_known_need_not_come_again) {
   edit gone;
   gone.path = "a";
   gone.base = 2;
-  const std::vector<verdict> both = of.all.apply(change{1, {renamed, gone}}, 3, of.changed);
+  const std::vector<verdict> both = of.apply(change{1, {renamed, gone}});
   EXPECT_EQ(both[0].is, what::taken);
   EXPECT_EQ(both[1].is, what::taken);
   EXPECT_THAT(of.paths(), ElementsAre("b"));
@@ -155,8 +83,7 @@ TEST(live_tree, content_that_is_known_need_not_come_again) {
   EXPECT_FALSE(of.all.has_content(file("x").hash));
 }
 
-TEST(live_tree, no_path_leads_out_of_the_folder) {
-  shared_tree of;
+TEST_P(live_tree, no_path_leads_out_of_the_folder) {
   for (const std::string& path : {std::string(), std::string("/etc"), std::string(".."), std::string("a/../../b"),
                                   std::string("a//b"), std::string("a/"), std::string("./a"), std::string("a\0b", 3)}) {
     EXPECT_EQ(of.put(1, path, 0, file("x")).is, what::dropped) << path;
@@ -165,7 +92,7 @@ TEST(live_tree, no_path_leads_out_of_the_folder) {
   EXPECT_EQ(of.put(1, "..a/b..", 0, file("x")).is, what::taken);
 }
 
-TEST(live_tree, conflict_names_fit_and_keep_the_extension) {
+TEST(live_names, conflict_names_fit_and_keep_the_extension) {
   EXPECT_EQ(conflict_name("notes.txt", 2, 1234), "notes (conflict node2 1234).txt");
   EXPECT_EQ(conflict_name(".profile", 2, 1), ".profile (conflict node2 1)");
   EXPECT_EQ(conflict_name("plain", 2, 1), "plain (conflict node2 1)");
@@ -180,4 +107,4 @@ TEST(live_tree, conflict_names_fit_and_keep_the_extension) {
 }
 
 }  // namespace
-}  // namespace lockstep::live_files
+}  // namespace lockstep::live_files::rules_test

@@ -1,0 +1,72 @@
+#include "live_files/deletions.hpp"
+
+#include "live_files/deletion_brake.hpp"
+#include "live_files/tests/shared_tree.hpp"
+
+#include <gtest/gtest.h>
+
+namespace lockstep::live_files::rules_test {
+namespace {
+
+using namespace std::chrono_literals;
+
+class live_deletions : public testing::Test {
+ protected:
+  /// One record that removes files of version 1, or renames them.
+  void remove(const std::string& folder, int files, bool is_rename = false, index_t version = 1) {
+    ++at;
+    item was = file("x");
+    was.version = version;
+    for (int i = 0; i < files && is_rename; ++i) all.add({at, time_ns, 1, "new/" + std::to_string(i), {}, was});
+    for (int i = 0; i < files; ++i) all.add({at, time_ns, 1, folder + "/" + std::to_string(i), was, {}});
+  }
+
+  deletions all;
+  index_t at = 10;
+  std::uint64_t time_ns = 100'000'000'000;
+};
+
+TEST_F(live_deletions, a_run_spans_records_and_ends_with_a_pause_or_a_restore) {
+  remove("d/a", 19);
+  EXPECT_FALSE(all.last_mass());
+  remove("d/b", 1);
+  ASSERT_TRUE(all.last_mass());
+  EXPECT_EQ(all.last_mass()->before, 10U);
+  EXPECT_EQ(all.last_mass()->within, "d");
+  time_ns -= 3'000'000'000;
+  remove("e", 5);
+  EXPECT_EQ(all.last_mass()->files, 20U);
+  all.add({++at, time_ns, 0, "d/a/0", {}, file("x")});
+  EXPECT_FALSE(all.last_mass());
+  EXPECT_EQ(all.last_runs().at(1).files, 5U);
+}
+
+TEST_F(live_deletions, renamed_and_temporary_files_do_not_count) {
+  remove("d", 100, true);
+  for (int i = 0; i < 100; ++i) remove("locks", 1, false, at);
+  EXPECT_FALSE(all.last_mass());
+}
+
+TEST(live_deletion_brake, the_pause_grows_with_the_files_and_their_size_and_has_two_limits) {
+  seen known;
+  known.applied = [] { return index_t{1}; };
+  known.append = [](bytes_view) { return true; };
+  deletion_brake brake;
+  const time_point start(1h);
+  brake.begin(start, 5);
+  std::set<std::string> missing;
+  const auto lose = [&](std::uint64_t size, index_t version, duration after) {
+    const known_item one{{item_kind::file, 0, 0, size}, {}, version};
+    known.set(*missing.insert(std::to_string(missing.size())).first, one);
+    brake.note(one, start + after);
+    return brake.released_at(missing, known) - start;
+  };
+  EXPECT_EQ(lose(1, 5, 0s), 20ms);
+  EXPECT_EQ(lose(1, 5, 10ms), 50ms);
+  EXPECT_EQ(lose(1, 6, 30ms), 50ms) << "a temporary file";
+  EXPECT_EQ(lose(std::uint64_t{1} << 40, 5, 40ms), 1040ms);
+  EXPECT_EQ(lose(1, 5, 1h), 10min);
+}
+
+}  // namespace
+}  // namespace lockstep::live_files::rules_test
