@@ -121,7 +121,8 @@ stage_assertions() {
 }
 
 stage_seeds() {
-  ./dev programs sim_run
+  ./dev programs sim_run simulated_files
+  $bin/simulated_files 2000 201
   $bin/sim_run --scenario all --from 101 --seeds "${SIM_SEEDS:-250}"
   # Raft has more to go wrong: whole nodes with their disks, and its cores alone, which are quick.
   $bin/sim_run --scenario raft --from 100001 --seeds "${RAFT_SEEDS:-200}"

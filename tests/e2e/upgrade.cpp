@@ -609,6 +609,9 @@ class live_files_upgrade : public later_upgrade {
   [[nodiscard]] std::string folder(int id) const { return path("node" + std::to_string(id)); }
   [[nodiscard]] std::string file(int id, int key) const { return folder(id) + "/file" + std::to_string(key); }
 
+  /// A file to which one node's user appends all the time.
+  [[nodiscard]] std::string log_of(int author, int at) const { return folder(at) + "/log" + std::to_string(author); }
+
   /// Every fifth file is too large for a log record, and is transferred separately.
   [[nodiscard]] static std::string content(int key) {
     return "file " + std::to_string(key) + std::string(key % 5 == 0 ? 300'000 : 0, '.');
@@ -624,6 +627,7 @@ class live_files_upgrade : public later_upgrade {
   [[nodiscard]] bool write_file(int key) const {
     const int id = key % 3 + 1;
     if (!has(id, key)) std::ofstream(file(id, key)) << content(key);
+    for (int each = 1; each <= 3; ++each) std::ofstream(log_of(each, each), std::ios::app) << key << "\n";
     return eventually([&] { return stopped_node_ == id || has(id % 3 + 1, key) || has((id + 1) % 3 + 1, key); }, 1s);
   }
 
@@ -661,6 +665,10 @@ TEST_F(live_files_upgrade, node_by_node_while_users_write) {
   for (const auto& each : std::filesystem::directory_iterator(folder(1))) {
     EXPECT_THAT(each.path().filename().string(), testing::Not(HasSubstr("conflict")));
   }
+  for (int id = 2; id <= 3; ++id)
+    EXPECT_EQ(std::filesystem::file_size(log_of(id, 1)), std::filesystem::file_size(log_of(1, 1)));
+  const auto status = [&] { return run({today("live_ctl"), "--endpoints", endpoints(), "status"}).out; };
+  EXPECT_TRUE(eventually([&] { return status().find("records of 0.4.0") == std::string::npos; })) << status();
 }
 
 }  // namespace

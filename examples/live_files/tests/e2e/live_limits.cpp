@@ -64,18 +64,24 @@ TEST_F(live_limits, a_node_without_room_reports_how_much_it_lacks_and_gets_the_o
   EXPECT_EQ(shell("diff -r node3 " + inside + "/node1; cat node3/small"), "new\n");
 }
 
-TEST_F(live_limits, a_node_warns_while_its_journal_has_no_room) {
+TEST_F(live_limits, a_node_waits_while_its_journal_has_no_room_and_then_sends_nothing_of_its_own) {
   if (!start_confined("-Urm", "mount -t tmpfs -o size=160M small " + directory()))
     GTEST_SKIP() << "no mount namespaces";
   const std::string inside = "/proc/" + std::to_string(node(1).pid()) + "/root" + directory();
   // With such paths, one record for each file is more than the journal has reserved.
   const std::string deep = "deep=$(printf '%0250d/' $(seq 12)); ";
-  shell(deep + "mkdir -p $deep; (cd $deep; touch $(seq 500)); mv 0* node2");
+  shell(deep + "mkdir -p $deep; (cd $deep; touch $(seq 800)); mv 0* node2");
   EXPECT_EQ(ctl({"wait", "--timeout", "240s"}).code, 0);
   shell(deep + "cd " + inside + "; ! cat /dev/zero >filler; cd node1/$deep; chmod u+r *");
   (void)node(1).err().wait_for("seen has no room for the last changes");
-  shell("rm " + inside + "/filler; echo new >node2/later");
+  shell("echo new >node2/later");
+  expect_status("the journal has no room");
+  EXPECT_EQ(shell("ls " + inside + "/.replication/node1 | grep -c reserve || true"), "0\n");
+  shell("rm " + inside + "/filler");
   EXPECT_EQ(ctl({"wait", "--timeout", "240s"}).code, 0);
+  EXPECT_EQ(shell("cat " + inside + "/node1/later"), "new\n");
+  EXPECT_TRUE(comes_true([&] { return std::filesystem::exists(inside + "/.replication/node1/seen.reserve"); }));
+  for (const auto& each : history()) EXPECT_EQ(each["by"], "node2");
 }
 
 TEST_F(live_limits, another_node_keeps_the_version_for_which_its_author_has_no_room) {
