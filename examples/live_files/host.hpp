@@ -24,6 +24,9 @@ struct host {
   [[nodiscard]] std::vector<node_id> peers() const;
   /// The members that count towards a majority. This node may be among them.
   [[nodiscard]] std::set<node_id> voters() const;
+  [[nodiscard]] bool is_member() const {
+    return member->node().core().members().addresses.contains(member->node().core().id());
+  }
   [[nodiscard]] index_t applied() const { return member->node().applied(); }
   /// Waits until this node has applied all that is committed, and `at_least`.
   awaitable<void> catch_up(index_t at_least);

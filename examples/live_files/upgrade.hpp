@@ -3,6 +3,8 @@
 
 #include "live_files/workspace.hpp"
 
+#include <lockstep/env/sleep.hpp>
+
 #include <algorithm>
 
 namespace lockstep::live_files {
@@ -24,7 +26,8 @@ class upgrade {
         if (!asked.ok()) failed[each] = asked.code();
       }
       unconfirmed_ = std::move(failed);
-      const bool may_begin = unconfirmed_.empty() && peers == of_.on.peers();
+      const bool knows_members = of_.on.is_member() && peers == of_.on.peers();  // a new node gets the list late
+      const bool may_begin = knows_members && unconfirmed_.empty();
       if (may_begin && !of_.files.has_new_records()) co_await of_.changes.begin_new_records(of_.options.id);
       co_await sleep_for(of_.on.in, of_.files.has_new_records() ? 10 * longest_pause : pause);
     }
