@@ -20,6 +20,7 @@ struct ctl_command {
   std::uint64_t limit = 50;
   moment at;
   bool is_dry_run = false;
+  bool only_deleted = false;
   std::string to;  ///< not empty: restore writes to this directory, and changes no folder
 
   [[nodiscard]] rpc_client_options connection_to(std::vector<address> nodes) const {

@@ -13,6 +13,8 @@ namespace {
 using namespace examples;
 using json = nlohmann::ordered_json;
 
+exit_error older_node() { return {exit_code::negative, "that node is of an older version; nothing was changed"}; }
+
 awaitable<bool> has_leader(rpc_peer& node) {
   byte_buffer answer;
   const rpc_status status = co_await node.call(status_method, {}, answer, std::chrono::seconds(5));
@@ -24,10 +26,11 @@ awaitable<byte_buffer> ask_one(real::env& env, const ctl_command& command, metho
   const bool lists = what == history_method;
   const std::shared_ptr<rpc_peer> node = co_await choose_node(client, env.now() + command.timeout, !lists);
   const duration limit = lists ? command.timeout : command.restore_timeout;
-  if (what != restore_method) co_return co_await ask(*node, what, request, limit);
+  if (what != restore_method && what != undelete_method) co_return co_await ask(*node, what, request, limit);
   byte_buffer answer;
   const rpc_status status = co_await node->call(what, request, answer, limit);
   if (status.ok()) co_return answer;
+  if (status.code() == errc::unknown_method) throw older_node();
   throw exit_error(exit_code::outcome_unknown, status.message() + "; a part may be restored: run the command again");
 }
 
@@ -58,7 +61,7 @@ awaitable<byte_buffer> ask(rpc_peer& node, method what, bytes_view request, dura
   const rpc_status status = co_await node.call(what, request, answer, limit);
   if (status.ok()) co_return answer;
   if (status.code() != errc::unknown_method) throw exit_error(exit_code::unreachable, status.message());
-  throw exit_error(exit_code::negative, "that node is of an older version; nothing was changed");
+  throw older_node();
 }
 
 awaitable<void> show_history(real::env& env, const ctl_command& command, exit_code&) {
@@ -82,8 +85,9 @@ awaitable<void> show_history(real::env& env, const ctl_command& command, exit_co
 awaitable<void> restore_files(real::env& env, const ctl_command& command, exit_code& code) {
   if (!command.to.empty()) co_return co_await copy_earlier_files(env, command, code);
   const byte_buffer request = value_bytes(restore_request{command.path, command.at.index, command.at.time_ns});
-  const byte_buffer answer =
-      co_await ask_one(env, command, command.is_dry_run ? preview_method : restore_method, request.view());
+  const method whole = command.is_dry_run ? preview_method : restore_method;
+  const method missing = command.is_dry_run ? undelete_preview_method : undelete_method;
+  const byte_buffer answer = co_await ask_one(env, command, command.only_deleted ? missing : whole, request.view());
   const restore_preview plan = command.is_dry_run ? decoded<restore_preview>(answer.view())
                                                   : restore_preview{decoded<restore_result>(answer.view()), {}};
   const restore_result& done = plan.result;

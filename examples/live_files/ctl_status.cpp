@@ -76,8 +76,8 @@ std::string describe_tree(const json& all) {
   const json& newest =
       *std::ranges::max_element(all, {}, [](const json& each) { return each.value("applied", index_t{0}); });
   const json listed = newest.value("conflicts", json::array());
-  std::string text = newest.value("mass_deletion", "");
-  if (!text.empty()) text += "\n";
+  std::string text;
+  for (const json& line : newest.value("mass_deletions", json::array())) text += line.get<std::string>() + "\n";
   for (const json& path : listed) text += "conflict: " + path.get<std::string>() + "\n";
   if (const std::size_t more = newest.value("conflict_count", listed.size()) - listed.size())
     text += fmt::format("and {} more conflicts\n", more);
@@ -170,7 +170,8 @@ awaitable<void> wait_until_equal(real::env& env, const ctl_command& command, exi
     if (times == 0 && env.now() >= deadline) {
       std::string text = "the folders are not equal yet";
       for (const json& each : all) {
-        const std::string stuck = first_unreadable(each);
+        std::string stuck = each.value("trouble", "");
+        if (stuck.empty()) stuck = first_unreadable(each);
         text += "; " + summary(each) + (stuck.empty() ? "" : ", " + stuck);
       }
       throw exit_error(exit_code::negative, text);

@@ -16,14 +16,29 @@ class deletion_brake {
  public:
   static constexpr duration pause_per_item = std::chrono::milliseconds(20);
 
-  /// Call it before note(), if no deletion is waiting. @param applied  how far the group's log is applied.
+  [[nodiscard]] bool is_over(time_point now) const { return now > last_ + 2 * longest_pause; }
+  /// Call it before note(), if no path is waiting or the last hold is over. @param applied  how far the group's log is
+  /// applied.
   void begin(time_point now, index_t applied) {
     began_ = now;
     older_up_to_ = applied;
+    most_free_ = 0;
+    least_pause_ = pause_per_item;
   }
   /// An item has gone. Later versions do not count, or a program's temporary files would hold all deletions for ever.
-  void note(const known_item& missing, time_point now) {
+  void note(const known_item& missing, time_point now, std::uint64_t free_inodes) {
     if (missing.version <= older_up_to_) last_ = now;
+    most_free_ = std::max(most_free_, free_inodes);
+  }
+  /// Call it after the pause, if the folder has ignored items. Their removal raises no event, but it frees inodes.
+  /// @return whether the deletions wait on.
+  bool holds_for_others(time_point now, std::uint64_t free_inodes) {
+    // The last file may have been freed after its event.
+    if (free_inodes <= most_free_ + 1 || now >= began_ + longest_hold) return false;
+    most_free_ = free_inodes;
+    last_ = now;
+    least_pause_ = std::min(4 * least_pause_, longest_pause);
+    return true;
   }
 
   /// When the deletion of those paths may be sent.
@@ -36,7 +51,7 @@ class deletion_brake {
       // A file system takes its time to free a large file.
       pause += pause_per_item * static_cast<duration::rep>(1 + std::min<std::uint64_t>(was->disk.size >> 24, 50));
     }
-    return std::min(last_ + std::clamp(pause, pause_per_item, longest_pause), began_ + longest_hold);
+    return std::min(last_ + std::clamp(pause, least_pause_, longest_pause), began_ + longest_hold);
   }
 
  private:
@@ -46,6 +61,8 @@ class deletion_brake {
   time_point began_{};
   time_point last_{};
   index_t older_up_to_ = 0;
+  std::uint64_t most_free_ = 0;
+  duration least_pause_ = pause_per_item;
 };
 
 }  // namespace lockstep::live_files

@@ -9,7 +9,7 @@ namespace lockstep::live_files {
 struct deletion_run {
   node_id author = 0;
   std::uint64_t files = 0;
-  index_t before = 0;  ///< a restore to this index undoes it
+  index_t before = 0;  ///< a restore to this index brings them back
   std::string within;  ///< the deepest path that has them all
   index_t last = 0;
   std::uint64_t last_ns = 0;
@@ -20,18 +20,24 @@ struct deletion_run {
 /// Thread safety: none.
 class deletions {
  public:
-  /// Takes each event, in their order.
-  void add(const event& next);
-  /// Each node's last run, unless a restore has followed it.
-  [[nodiscard]] const std::map<node_id, deletion_run>& last_runs() const noexcept { return last_; }
-  /// The same for the last mass deletion of any node.
-  [[nodiscard]] const std::optional<deletion_run>& last_mass() const noexcept { return mass_; }
+  /// @param earlier  what runs() has returned.
+  explicit deletions(std::vector<deletion_run> earlier = {}) : runs_(std::move(earlier)) {}
+
+  /// Call it before the events of a record in which a folder's rename begins.
+  void add_rename(const std::string& from, const std::string& to) { renamed_[from] = to; }
+  /// Takes each event, in their order. @param now  has the event's record.
+  void add(const event& next, const tree& now);
+  /// The last ten mass deletions and each node's last run, the oldest first. A restore within a run's path ends it.
+  [[nodiscard]] const std::vector<deletion_run>& runs() const noexcept { return runs_; }
 
  private:
-  std::map<node_id, deletion_run> last_;
-  std::optional<deletion_run> mass_;
+  bool is_renamed(const event& removal, const tree& now);
+  deletion_run* run_for(const event& removal);
+
+  std::vector<deletion_run> runs_;
   index_t record_ = 0;
-  std::multiset<content_hash> arrived_;  // by that record
+  std::multiset<content_hash> arrived_;         // by that record
+  std::map<std::string, std::string> renamed_;  // the new paths of folders, until the old ones are removed
 };
 
 }  // namespace lockstep::live_files

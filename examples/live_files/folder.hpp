@@ -93,6 +93,8 @@ class folder {
 
   // The free space of the whole file system.
   [[nodiscard]] virtual std::uint64_t free_bytes() const = 0;
+  /// Grows as files are removed. Some file systems always return 0.
+  [[nodiscard]] virtual std::uint64_t free_inodes() const noexcept = 0;
   virtual awaitable<void> sync_all() = 0;
   /// Changes when the machine restarts, and so whenever unsynced writes may have been lost.
   [[nodiscard]] virtual std::string boot_id() const = 0;

@@ -45,6 +45,7 @@ int main(int argc, char** argv) {
        {exit_code::corruption, unused_code}});
   add_tls_flags(p);
   add_endpoints(p.root(), command.endpoints, "All nodes");
+  p.root().get_option("--endpoints")->take_first();  // a command from a node's log may be given to an alias
   add_option(p.root(), "--cluster", command.cluster, "Name of the group")->capture_default_str();
   const auto add = [&](const char* name, ctl_action* action, const char* description, example use) -> CLI::App& {
     return p.add_command(p.root(), name, description, {std::move(use)}, [&command, action] {
@@ -77,7 +78,10 @@ int main(int argc, char** argv) {
       ->required();
   CLI::Option* const dry_run =
       add_flag(restoring, "--dry-run", command.is_dry_run, "List what would change, and change nothing");
-  add_path(restoring, "--to", command.to, "Copy that state to a new or empty directory instead")->excludes(dry_run);
+  CLI::Option* const only_deleted = add_flag(restoring, "--only-deleted", command.only_deleted,
+                                             "Bring back what is missing, and change nothing else");
+  add_path(restoring, "--to", command.to, "Copy that state to a new or empty directory instead")
+      ->excludes(dry_run, only_deleted);
   add_duration(restoring, "--timeout", command.restore_timeout, "How long");
   members::add_commands(p, members::placement::beside_members, "", [&command] {
     return members::contacts{command.endpoints, {command.cluster, raft::client_purpose}, "is of an older version"};

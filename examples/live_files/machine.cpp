@@ -20,6 +20,11 @@ struct snapshot_head {
   std::uint64_t events = 0;
 };
 
+struct new_head {
+  std::map<node_id, index_t> sessions;
+  std::vector<deletion_run> deleted;
+};
+
 template <class T>
 void append_sized(byte_buffer& to, const T& value) {
   const byte_buffer one = value_bytes(value);
@@ -85,6 +90,7 @@ void machine::apply_change(const raft::entry& next, const change& all, const old
   write_value(result, verdicts);
   for (const edit& each : all.edits) {
     const bool is_rename = each.is && each.is->kind == item_kind::folder && is_path(each.content);
+    if (is_rename) deletions_.add_rename(each.content, each.path);
     if (is_rename && all.author != id_) on_renamed(each.content, each.path);
   }
   for (const std::string& path : widened) on_widened(path, at);
@@ -93,7 +99,7 @@ void machine::apply_change(const raft::entry& next, const change& all, const old
   for (difference& each : changed) {
     on_changed(each.path);
     event made{at, calendar_ns, all.author, std::move(each.path), std::move(each.before), std::move(each.after)};
-    deletions_.add(made);
+    deletions_.add(made, tree_);
     history_.add(std::move(made));
   }
 }
@@ -114,13 +120,13 @@ void machine::keep_contents(const change& of, const old_change* old, index_t ses
   }
 }
 
-// | version u32 | snapshot_head | sessions | events | pairs of path and item |, each value prefixed by its size (u32).
-// Version 2 lacks the sessions, and is written until there are any. Version 1 has only the pairs.
+// | version u32 | snapshot_head | new_head | events | pairs of path and item |, each value prefixed by its size (u32).
+// Version 2 lacks new_head, and is written until the new records begin. Version 1 has only the pairs.
 awaitable<void> machine::snapshot(raft::snapshot_sink& to) {
   byte_buffer all;
   field_writer(all).number(has_new_records() ? snapshot_version : old_snapshot_version);
   append_sized(all, snapshot_head{history_.begin(), history_.all().size()});
-  if (has_new_records()) append_sized(all, sessions_);
+  if (has_new_records()) append_sized(all, new_head{sessions_, deletions_.runs()});
   for (const event& each : history_.all()) append_sized(all, each);
   append_items(all, tree_);
   co_await recent_.store_all();
@@ -154,10 +160,10 @@ awaitable<void> machine::restore(raft::snapshot_source& from) {
     (void)co_await read_sized(from, one);
     head = decoded<snapshot_head>(one.view());
   }
-  std::map<node_id, index_t> sessions;
+  new_head more;
   if (version > old_snapshot_version) {
     (void)co_await read_sized(from, one);
-    sessions = decoded<std::map<node_id, index_t>>(one.view());
+    more = decoded<new_head>(one.view());
   }
   history past(head.begin);
   past.make_room_for(head.events);
@@ -173,9 +179,8 @@ awaitable<void> machine::restore(raft::snapshot_source& from) {
   }
   if (!history_.all().empty()) co_await contents_.sync();  // the log that holds them is reset
   history_ = std::move(past);
-  sessions_ = std::move(sessions);
-  deletions_ = {};
-  for (const event& each : history_.all()) deletions_.add(each);
+  sessions_ = std::move(more.sessions);
+  deletions_ = deletions(std::move(more.deleted));
   const tree::items before = tree_.all();
   tree_.replace(std::move(read));
   for (const auto& [path, each] : before) on_changed(path);

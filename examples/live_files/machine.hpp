@@ -58,7 +58,7 @@ class machine {
   /// The log time of the last command.
   [[nodiscard]] std::uint64_t time_ns() const noexcept { return time_ns_; }
 
-  [[nodiscard]] const deletions& deleted() const noexcept { return deletions_; }
+  [[nodiscard]] const std::vector<deletion_run>& deleted() const noexcept { return deletions_.runs(); }
   /// Whether the group has begun the changes of kind 3.
   [[nodiscard]] bool has_new_records() const noexcept { return !sessions_.empty(); }
 

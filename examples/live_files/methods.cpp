@@ -19,6 +19,7 @@ missing_files replica::missing_up_to(index_t index) const {
 }
 
 awaitable<void> replica::answer(method asked, bytes_view arguments, byte_buffer& result) {
+  const restored which = asked == restore_method || asked == preview_method ? restored::all : restored::only_deleted;
   if (asked == content_method) {
     transfers_.read_block(decoded<content_request>(arguments), result);
     space_.on.on_block_served();
@@ -36,15 +37,15 @@ awaitable<void> replica::answer(method asked, bytes_view arguments, byte_buffer&
   } else if (asked == history_method) {
     const auto request = decoded<history_request>(arguments);
     write_value(result, space_.files.past().newest(request.path, request.limit));
-  } else if (asked == restore_method) {
+  } else if (asked == restore_method || asked == undelete_method) {
     const auto request = decoded<restore_request>(arguments);
     co_await space_.on.catch_up(0);
-    const restore_result done = co_await restore(space_, transfers_, request);
+    const restore_result done = co_await restore(space_, transfers_, request, which);
     write_value(result, done);
-  } else if (asked == preview_method) {
+  } else if (asked == preview_method || asked == undelete_preview_method) {
     const auto request = decoded<restore_request>(arguments);
     co_await space_.on.catch_up(0);
-    const restore_preview plan = co_await preview_restore(space_, transfers_, request);
+    const restore_preview plan = co_await preview_restore(space_, transfers_, request, which);
     write_value(result, plan);
   } else if (asked == listing_method) {
     const auto request = decoded<listing_request>(arguments);

@@ -127,14 +127,11 @@ void node::log_lagging_journal() {
 }
 
 void node::log_deletions() {
-  const deletions& all = self_.space().files.deleted();
-  std::map<index_t, deletion_run> runs;
-  if (all.last_mass()) runs.emplace(all.last_mass()->last, *all.last_mass());
-  for (const auto& [author, run] : all.last_runs()) runs.emplace(run.last, run);
-  for (const auto& [last, run] : runs) {
-    if (last > logged_deletions_ && run.is_mass()) log_->warn("{}", describe(run));
+  const index_t logged = logged_deletions_;
+  for (const deletion_run& each : self_.space().files.deleted()) {
+    if (each.last > logged && each.is_mass()) log_->warn("{}", describe(each));
+    logged_deletions_ = std::max(logged_deletions_, each.last);
   }
-  if (!runs.empty()) logged_deletions_ = std::max(logged_deletions_, runs.rbegin()->first);
 }
 
 /// Polls if the system has too few watches, and sweeps for changes without an event, such as writes to a mapping.

@@ -64,7 +64,7 @@ class node {
   /// Returns what an operator should know, although the node works; empty if there is nothing.
   std::string notice();
   /// Says how many files were deleted, and how to bring them back.
-  static std::string describe(const deletion_run& run);
+  std::string describe(const deletion_run& run);
   /// Like trouble(), but being outside the group does not count.
   std::string fault();
   /// Empty if it is ready.

@@ -283,6 +283,10 @@ class posix_folder final : public folder {
     must(::fstatvfs(self_.get(), &found));
     return found.f_blocks == 0 ? UINT64_MAX : found.f_bavail * found.f_frsize;  // 0: it has no limit
   }
+  [[nodiscard]] std::uint64_t free_inodes() const noexcept override {
+    struct statvfs found {};
+    return ::fstatvfs(self_.get(), &found) == 0 ? found.f_ffree : 0;
+  }
   awaitable<void> sync_all() override { return sync_in(syncing_, &::syncfs, self_.get()); }
   [[nodiscard]] std::string boot_id() const override {
     std::string id;

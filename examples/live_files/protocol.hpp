@@ -22,18 +22,20 @@ inline constexpr std::size_t block_bytes = 256 * 1024;
 inline constexpr std::size_t sums_at_once = 64;
 
 enum method : std::uint32_t {
-  content_method = 200,      ///< content_request → the bytes of one block
-  status_method = 201,       ///< nothing → JSON
-  verify_method = 202,       ///< nothing → JSON, after the whole folder was read
-  sums_method = 203,         ///< content_request → block_sums of up to sums_at_once blocks
-  hold_method = 204,         ///< wanted_content → hold_answer, within a second
-  history_method = 205,      ///< history_request → a list of events, the newest first
-  restore_method = 206,      ///< restore_request → restore_result
-  lacks_method = 207,        ///< an index → missing_files
-  preview_method = 208,      ///< restore_request → restore_preview; changes nothing
-  listing_method = 209,      ///< listing_request → listing_page
-  keep_method = 211,         ///< as hold_method, and the node keeps a copy for the history
-  new_records_method = 212,  ///< nothing → nothing; releases up to 0.4.0 lack it
+  content_method = 200,           ///< content_request → the bytes of one block
+  status_method = 201,            ///< nothing → JSON
+  verify_method = 202,            ///< nothing → JSON, after the whole folder was read
+  sums_method = 203,              ///< content_request → block_sums of up to sums_at_once blocks
+  hold_method = 204,              ///< wanted_content → hold_answer, within a second
+  history_method = 205,           ///< history_request → a list of events, the newest first
+  restore_method = 206,           ///< restore_request → restore_result
+  lacks_method = 207,             ///< an index → missing_files
+  preview_method = 208,           ///< restore_request → restore_preview; changes nothing
+  listing_method = 209,           ///< listing_request → listing_page
+  keep_method = 211,              ///< as hold_method, and the node keeps a copy for the history
+  new_records_method = 212,       ///< nothing → nothing; releases up to 0.4.0 lack it
+  undelete_method = 213,          ///< as restore_method, for the items that are missing now
+  undelete_preview_method = 214,  ///< as preview_method, likewise
 };
 
 struct content_request {

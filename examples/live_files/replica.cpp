@@ -33,11 +33,12 @@ awaitable<void> replica::open(raft::node_options joining, std::string journal_di
   co_await raft::detail::repair_lost_folder(space_.on.in, joining);
   space_.on.member = co_await raft::basic_member<env, machine>::open(space_.on.in, joining, space_.files, with);
   co_await lockstep::detail::close_on_failure(raft::detail::list_folder(space_.on.in, joining), member().close());
-  for (const method each : {content_method, sums_method, hold_method, history_method, restore_method, lacks_method,
-                            preview_method, listing_method, keep_method, new_records_method}) {
+  for (const method each :
+       {content_method, sums_method, hold_method, history_method, restore_method, lacks_method, preview_method,
+        listing_method, keep_method, new_records_method, undelete_method, undelete_preview_method}) {
     if (each == new_records_method && !space_.options.knows_new_records) continue;
     member().service().on(each, [this, each](const rpc_request& in, rpc_reply& out) {
-      if (each == listing_method || each == preview_method) out.allow_repeat();
+      if (each == listing_method || each == preview_method || each == undelete_preview_method) out.allow_repeat();
       return answer(each, in.arguments, out.body());
     });
   }

@@ -21,11 +21,11 @@ std::string refusal_of(const workspace& of, const std::string& path, std::option
 }
 
 /// Returns the removals, children first, and then the other edits, parents first.
-std::deque<edit> edits_back_to(const machine& files, index_t at, const std::string& within) {
+std::deque<edit> edits_back_to(const machine& files, index_t at, const std::string& within, restored which) {
   std::deque<edit> all;
   for (const auto& [path, was] : files.past().changed_since(at, within)) {
     const item* const now = files.all().find(path);
-    if (now ? was && was->looks_like(*now) : !was) continue;
+    if (now ? which == restored::only_deleted || (was && was->looks_like(*now)) : !was) continue;
     edit& made = was ? all.emplace_back() : all.emplace_front();
     made.path = path;
     made.base = now ? now->version : 0;
@@ -100,7 +100,7 @@ std::optional<index_t> index_of(const workspace& of, const restore_request& aske
 }
 
 /// Finds the edits, and checks that they can be made and undone.
-awaitable<restore_result> prepare(workspace& of, transfers& contents, const restore_request& asked,
+awaitable<restore_result> prepare(workspace& of, transfers& contents, const restore_request& asked, restored which,
                                   std::deque<edit>& left) {
   restore_result result;
   const std::optional<index_t> at = index_of(of, asked);
@@ -110,7 +110,7 @@ awaitable<restore_result> prepare(workspace& of, transfers& contents, const rest
   result.before = of.files.past().all().back().index;
 
   // Contents first: a file's newer name must not be removed when its older one cannot be brought back.
-  left = edits_back_to(of.files, *at, asked.path);
+  left = edits_back_to(of.files, *at, asked.path, which);
   const numbered_job fetch = [&](std::size_t number) -> awaitable<void> {
     if (!puts_file(left[number])) co_return;
     const wanted_content wanted = content_of(left[number]);
@@ -138,10 +138,10 @@ std::size_t listed_bytes(const std::string& path, const std::optional<item>& is)
 
 }  // namespace
 
-awaitable<restore_preview> preview_restore(workspace& of, transfers& contents, restore_request asked) {
+awaitable<restore_preview> preview_restore(workspace& of, transfers& contents, restore_request asked, restored which) {
   std::deque<edit> edits;
   restore_preview plan;
-  plan.result = co_await prepare(of, contents, asked, edits);
+  plan.result = co_await prepare(of, contents, asked, which, edits);
   plan.result.changed = edits.size();
   std::size_t bytes = 0;
   for (const edit& each : edits) {
@@ -176,9 +176,9 @@ listing_page list_earlier(const workspace& of, const listing_request& asked) {
   return page;
 }
 
-awaitable<restore_result> restore(workspace& of, transfers& contents, restore_request asked) {
+awaitable<restore_result> restore(workspace& of, transfers& contents, restore_request asked, restored which) {
   std::deque<edit> left;
-  restore_result result = co_await prepare(of, contents, asked, left);
+  restore_result result = co_await prepare(of, contents, asked, which, left);
   if (!result.refusal.empty()) co_return result;
   for (const edit& each : left) {
     if (puts_file(each)) contents.pin(each.is->hash);

@@ -85,7 +85,7 @@ awaitable<std::vector<finding>> scanner::next(std::size_t most_bytes) {
     // Removals wait for the rest of a renamed tree, however long that takes, but only briefly for other edits.
     const time_point due = next_due();
     if (listed_.empty()) expects_news_ = false;
-    const time_point released = brake_.released_at(gone_, of_.known);
+    const time_point released = deletions_released_at();
     const bool has_waited = (due > of_.on.now() && !expects_news_) || of_.on.now() > gone_since_ + 5s;
     if (has_waited && released <= of_.on.now()) find_removed(gone_, found);
     if (!found.all.empty()) co_return std::move(found.all);
@@ -350,8 +350,16 @@ std::optional<index_t> scanner::earlier_version(const finding& found) const {
 void scanner::note_missing(const std::string& path) {
   const known_item* const known = of_.known.find(path);
   if (!known || gone_.contains(path) || of_.busy.contains(path)) return;
-  if (gone_.empty()) brake_.begin(of_.on.now(), of_.on.applied());
-  brake_.note(*known, of_.on.now());
+  if (gone_.empty() || brake_.is_over(of_.on.now())) brake_.begin(of_.on.now(), of_.on.applied());
+  brake_.note(*known, of_.on.now(), of_.users.free_inodes());
+}
+
+time_point scanner::deletions_released_at() {
+  const time_point now = of_.on.now();
+  const time_point released = brake_.released_at(gone_, of_.known);
+  const bool may_miss_events = !gone_.empty() && released <= now && !skipped_.empty();
+  const bool holds = may_miss_events && brake_.holds_for_others(now, of_.users.free_inodes());
+  return holds ? brake_.released_at(gone_, of_.known) : released;
 }
 
 void scanner::find_removed(std::set<std::string>& among, batch& into) {

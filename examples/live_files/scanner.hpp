@@ -84,6 +84,7 @@ class scanner {
   void descend(const std::string& path);
   bool waits_for_children(const std::string& path);
   void note_missing(const std::string& path);
+  time_point deletions_released_at();
   [[nodiscard]] std::optional<index_t> earlier_version(const finding& found) const;
   template <class Map>
   void add_below(const Map& paths, const std::string& path);

@@ -8,6 +8,11 @@
 #include "live_files/reading.hpp"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <cctype>
+#include <cstring>
+#include <ranges>
 
 namespace lockstep::live_files {
 
@@ -15,38 +20,42 @@ using examples::escape;
 using namespace std::chrono_literals;
 
 static bool is_recent(const deletion_run& run, wall_time now, duration age) {
-  return run.files != 0 && duration(run.last_ns) + age > now.time_since_epoch();
+  return duration(run.last_ns) + age > now.time_since_epoch();
 }
 
-/// The path as an argument of live_ctl in a shell. One that a terminal cannot show gives way to a folder above it.
-static std::string as_argument(std::string path) {
-  while (escape(path) != path) path = parent_of(path);
-  if (path.empty()) return "";
-  std::string quoted = path.starts_with('-') ? " './" : " '";
-  for (const char each : path) quoted += each == '\'' ? std::string("'\\''") : std::string(1, each);
+static std::string for_shell(const std::string& word) {
+  const auto is_plain = [](unsigned char each) { return std::isalnum(each) || std::strchr("/.,:_-", each); };
+  if (std::ranges::all_of(word, is_plain)) return word;
+  std::string quoted = "'";
+  for (const char each : word) quoted += each == '\'' ? std::string("'\\''") : std::string(1, each);
   return quoted + "'";
 }
 
 std::string node::describe(const deletion_run& run) {
-  return fmt::format("node {} has deleted {} {}; to undo that: live_ctl restore --at {}{}", run.author, run.files,
-                     run.files == 1 ? "file" : "files", run.before, as_argument(run.within));
+  std::string path = run.within;
+  while (escape(path) != path) path = parent_of(path);  // a terminal could not show it
+  std::vector<std::string> words;
+  if (!path.empty()) words.push_back(for_shell(path.starts_with('-') ? "./" + path : path));
+  const auto members = std::views::values(self_.member().node().core().members().addresses);
+  words.push_back("--endpoints " + for_shell(escape(fmt::format("{}", fmt::join(members, ",")))));
+  if (options_.cluster != default_cluster) words.push_back("--cluster " + for_shell(escape(options_.cluster)));
+  return fmt::format("node {} has deleted {} {}; to undo that: live_ctl restore --at {} --only-deleted {}", run.author,
+                     run.files, run.files == 1 ? "file" : "files", run.before, fmt::join(words, " "));
 }
 
 std::string node::notice() {
-  std::string all = watcher_.is_incomplete() ? watcher::too_few_watches : "";
-  const auto add = [&all](const std::string& text) { all += (all.empty() ? "" : "; ") + text; };
-  if (!self_.space().known.is_written()) add("the journal has no room: edits from and to this node wait");
-  for (const auto& [id, why] : self_.versions().unconfirmed()) {
-    if (!self_.space().files.has_new_records()) {
-      add(fmt::format("this group writes the records of 0.4.0 until node {} runs a later version", id));
-    } else if (why == errc::unknown_method) {
-      add(
-          fmt::format("node {} is of an older version, and skips this group's changes: upgrade it, and give it a new "
-                      "--state",
-                      id));
-    }
+  std::vector<std::string> all;
+  if (watcher_.is_incomplete()) all.emplace_back(watcher::too_few_watches);
+  if (!self_.space().known.is_written()) all.emplace_back("the journal has no room: edits from and to this node wait");
+  if (const std::set<node_id>& older = self_.versions().older(); !older.empty()) {
+    all.push_back(
+        fmt::format(fmt::runtime(self_.space().files.has_new_records()
+                                     ? "node {} is of an older version, and cannot follow: upgrade it, and "
+                                       "give it a new --state"
+                                     : "the group writes older records until node {} is upgraded and reached"),
+                    fmt::join(older, ", ")));
   }
-  return all;
+  return fmt::format("{}", fmt::join(all, "; "));
 }
 
 std::string node::trouble() {
@@ -58,9 +67,10 @@ std::string node::fault() {
   if (users_->is_there() && store_->is_there()) return escape(self_.member().node().status().trouble);
   std::string text = escape(users_->is_there() ? options_.store : options_.folder) +
                      " is gone: nothing is deleted elsewhere for that; start this node again when it is back";
-  const auto& runs = self_.space().files.deleted().last_runs();
-  if (const auto own = runs.find(options_.id); own != runs.end() && is_recent(own->second, env_.wall_now(), 1h))
-    text += ". Within the last hour, " + describe(own->second);
+  const std::vector<deletion_run>& runs = self_.space().files.deleted();
+  const auto own = std::find_if(runs.rbegin(), runs.rend(), [this](auto& each) { return each.author == options_.id; });
+  if (own != runs.rend() && is_recent(*own, env_.wall_now(), 1h))
+    text += ". Deletions from before it was gone are sent already: " + describe(*own);
   return text;
 }
 
@@ -85,8 +95,10 @@ node::json node::status() {
   told["trouble"] = trouble();
   told["not_ready"] = not_ready();
   told["notice"] = notice();
-  const std::optional<deletion_run>& deleted = self_.space().files.deleted().last_mass();
-  told["mass_deletion"] = deleted && is_recent(*deleted, env_.wall_now(), 24h) ? describe(*deleted) : "";
+  told["mass_deletions"] = json::array();
+  for (const deletion_run& each : self_.space().files.deleted()) {
+    if (each.is_mass() && is_recent(each, env_.wall_now(), 24h)) told["mass_deletions"].push_back(describe(each));
+  }
   told["stored_bytes"] = self_.space().contents.bytes();
   told["received_bytes"] = self_.contents().counters().received_bytes;
   told["reused_bytes"] = self_.contents().counters().reused_bytes;

@@ -668,7 +668,7 @@ TEST_F(live_files_upgrade, node_by_node_while_users_write) {
   for (int id = 2; id <= 3; ++id)
     EXPECT_EQ(std::filesystem::file_size(log_of(id, 1)), std::filesystem::file_size(log_of(1, 1)));
   const auto status = [&] { return run({today("live_ctl"), "--endpoints", endpoints(), "status"}).out; };
-  EXPECT_TRUE(eventually([&] { return status().find("records of 0.4.0") == std::string::npos; })) << status();
+  EXPECT_TRUE(eventually([&] { return status().find("older records") == std::string::npos; })) << status();
 }
 
 }  // namespace

@@ -128,6 +128,16 @@ class episodes {
     run_.in().run_for(pause);
   }
 
+  /// Their removal raises no event.
+  void make_ignored_files(workplace& at) {
+    nodes_.act(at, [&] {
+      at.disk.users().make_folder(ignored_folder);
+      for (int i = 0; i < 300; ++i) at.disk.users().create(join_path(ignored_folder, std::to_string(i)));
+      return "makes ignored files";
+    });
+    run_.in().run_for(10ms);
+  }
+
   /// The user removes many files, or the whole folder, as a move to another disk does.
   void delete_many(workplace& at) {
     const std::uint64_t count = random_.between(20, 40);
@@ -148,6 +158,7 @@ class episodes {
     const tree::items before = items_in(at.disk.users());
     const duration pause(random_.below(15'000'000));
     const bool is_whole = random_.chance(0.5);
+    if (is_whole && random_.chance(0.5)) make_ignored_files(at);
     erase_slowly(at, is_whole ? "" : "many", pause);
     run_.in().run_for(is_whole ? 3s : 0s);
     at.longest_event_delay = usual_delay;
@@ -164,10 +175,11 @@ class episodes {
     }
     if (is_whole) return;
     for (const site* const each : nodes_.members) {
-      const std::optional<deletion_run>& told = each->running->space().files.deleted().last_mass();
-      const bool is_right = told && told->files == count && told->within == "many" && told->author == at.id;
-      run_.require(is_right, each->computer->name + " does not tell of the deletion");
-      const auto undone = nodes_.files().past().changed_since(told->before, "many");
+      const std::vector<deletion_run>& runs = each->running->space().files.deleted();
+      const deletion_run told = runs.empty() ? deletion_run() : runs.back();
+      run_.require(told.files == count && told.within == "many" && told.author == at.id,
+                   each->computer->name + " does not tell of the deletion");
+      const auto undone = nodes_.files().past().changed_since(told.before, "many");
       run_.require(undone.size() == count + 1, "a restore would not bring all files back");
     }
   }

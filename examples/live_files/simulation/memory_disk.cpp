@@ -173,12 +173,14 @@ class memory_disk::directory final : public folder {
     if (!found) return std::make_error_code(std::errc::no_such_file_or_directory);
     if (!found->items.empty()) return std::make_error_code(std::errc::directory_not_empty);
     begin_call();
+    ++disk_.free_inodes_;
     disk_.raise(*found, IN_DELETE);
     disk_.relink(found, nullptr, "");
     return {};
   }
 
   [[nodiscard]] std::uint64_t free_bytes() const override { return disk_.is_full() ? 0 : UINT64_MAX; }
+  [[nodiscard]] std::uint64_t free_inodes() const noexcept override { return disk_.free_inodes_; }
   awaitable<void> sync_all() override {
     co_await disk_.wait_for_disk();
     disk_.sync_now();
@@ -243,6 +245,7 @@ memory_disk::inode_ptr memory_disk::make(const inode_ptr& above, const std::stri
   made->is.kind = kind;
   made->is.mode = kind == item_kind::link ? 0 : 0700;
   made->is.inode = ++last_inode_;
+  --free_inodes_;
   if (kind != item_kind::folder) made->is.modified_ns = tick();
   relink(made, above, name);
   raise(*made, IN_CREATE);

@@ -69,6 +69,7 @@ class memory_disk {
   std::vector<std::size_t> calls_;           // where each call begins in undo_
   std::vector<inode_ptr> written_;           // since the last sync of everything
   std::uint64_t last_inode_ = 0;
+  std::uint64_t free_inodes_ = UINT32_MAX;
   std::uint64_t boots_ = 0;
   std::unique_ptr<folder> users_;
   std::unique_ptr<folder> state_;

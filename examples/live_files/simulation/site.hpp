@@ -11,6 +11,7 @@
 namespace lockstep::live_files {
 
 inline constexpr node_id founders = 3;
+inline constexpr const char* ignored_folder = "modules";
 inline std::string address_of(node_id id) { return "n" + std::to_string(id) + ":8001"; }
 
 struct site {
@@ -33,6 +34,7 @@ inline awaitable<void> take_part(sim::env& env, site& at) {
   at.disk.wait_for_disk = [&env] { return sleep_for(env, std::chrono::microseconds(100 + env.random() % 20'000)); };
   replica_options options;
   options.id = at.id;
+  options.ignored.add(ignored_folder);
   options.knows_new_records = at.is_upgraded;
   options.unsynced_bytes = 8 * store::room_for(0);
   replica self(env, options, at.disk.users(), at.disk.state());

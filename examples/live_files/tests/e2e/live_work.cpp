@@ -107,9 +107,11 @@ TEST_F(live_work, a_folder_that_is_moved_to_another_disk_deletes_nothing) {
 TEST_F(live_work, a_mass_deletion_goes_on_and_the_command_that_is_shown_undoes_it) {
   const std::string folder = "node1/-it\\'s\\ \\$\\(here\\)";
   settle(make_files("./" + folder, 300));
-  settle("mv node1/x node1/y");
+  settle("cp -r " + folder + " node1/z");
+  settle("mv node1/z node1/y; chmod -R g+w node1/y");
+  EXPECT_THAT(ctl({"status"}).out, testing::Not(testing::HasSubstr("has deleted"))) << "a rename";
   settle("mv " + folder + " away");
-  EXPECT_EQ(shell("ls node2"), "y\n");
+  EXPECT_EQ(shell("ls node2"), "x\ny\n");
   for (const id each : all)
     (void)node(each).err().wait_for("node 1 has deleted 300 files; to undo that: live_ctl restore");
   start(2);
@@ -117,8 +119,9 @@ TEST_F(live_work, a_mass_deletion_goes_on_and_the_command_that_is_shown_undoes_i
   const std::string told = ctl_of(2, {"status"}).out;
   const std::size_t command = told.find("live_ctl restore");
   ASSERT_NE(command, std::string::npos) << told;
-  settle("live_ctl() { " + test::bin_directory() + "/live_ctl --endpoints " + status(1)["endpoint"].get<std::string>() +
-         " \"$@\"; }; " + told.substr(command));
+  settle("echo later >node3/x; mkdir " + folder + "; echo later | tee " + folder + "/{f1,new} away/{f1,new}");
+  settle(test::bin_directory() + "/" + told.substr(command));
+  EXPECT_EQ(read(2, "x"), "later\n");
   shell("diff -r away " + folder);
   EXPECT_THAT(ctl({"status"}).out, testing::Not(testing::HasSubstr("has deleted")));
 }
@@ -127,7 +130,7 @@ TEST_F(live_work, a_node_whose_folder_is_gone_says_what_it_has_deleted_before) {
   shell("rm node1/x");
   ASSERT_TRUE(comes_true([&] { return !exists("node2/x"); }));
   shell("rmdir node1");
-  expect_status("is gone.*node 1 has deleted 1 file; to undo that: live_ctl restore --at [0-9]+ 'x'");
+  expect_status("is gone.*node 1 has deleted 1 file; to undo that: live_ctl restore --at [0-9]+ --only-deleted x ");
 }
 
 }  // namespace
