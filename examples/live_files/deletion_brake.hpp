@@ -17,8 +17,8 @@ class deletion_brake {
   static constexpr duration pause_per_item = std::chrono::milliseconds(20);
 
   [[nodiscard]] bool is_over(time_point now) const { return now > last_ + 2 * longest_pause; }
-  /// Call it before note(), if no path is waiting or the last hold is over. @param applied  how far the group's log is
-  /// applied.
+  /// Call it before note(), if no path is waiting or the last hold is over.
+  /// @param applied  how far the group's log is applied.
   void begin(time_point now, index_t applied) {
     began_ = now;
     older_up_to_ = applied;

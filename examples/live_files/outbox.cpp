@@ -55,7 +55,8 @@ std::map<std::string, std::uint32_t> outbox::modes_above(const std::vector<findi
   }
   std::map<std::string, std::uint32_t> modes;
   std::size_t bytes = 0;
-  for (const std::string& path : paths) try {
+  for (const std::string& path : paths) {
+    try {
       const stamp is = of_.users.look(path).value_or(stamp());
       if (is.kind != item_kind::folder || is.mode == default_folder_mode) continue;
       bytes += path.size();
@@ -64,6 +65,7 @@ std::map<std::string, std::uint32_t> outbox::modes_above(const std::vector<findi
     } catch (const std::system_error&) {
       // The scanner reports this path.
     }
+  }
   return modes;
 }
 

@@ -12,7 +12,6 @@
 
 #include <cctype>
 #include <cstring>
-#include <ranges>
 
 namespace lockstep::live_files {
 
@@ -36,7 +35,8 @@ std::string node::describe(const deletion_run& run) {
   while (escape(path) != path) path = parent_of(path);  // a terminal could not show it
   std::vector<std::string> words;
   if (!path.empty()) words.push_back(for_shell(path.starts_with('-') ? "./" + path : path));
-  const auto members = std::views::values(self_.member().node().core().members().addresses);
+  std::vector<std::string> members;
+  for (const auto& [id, where] : self_.member().node().core().members().addresses) members.push_back(where);
   words.push_back("--endpoints " + for_shell(escape(fmt::format("{}", fmt::join(members, ",")))));
   if (options_.cluster != default_cluster) words.push_back("--cluster " + for_shell(escape(options_.cluster)));
   return fmt::format("node {} has deleted {} {}; to undo that: live_ctl restore --at {} --only-deleted {}", run.author,
