@@ -46,7 +46,7 @@ class basic_state_member final {
 
   /// Applies `command` exactly once, and returns this member's result. @param limit  how long to wait.
   /// @return errors: not_leader, overloaded or no_space_on_device, and nothing was changed; timed_out with
-  ///   outcome_unknown; record_too_large.
+  ///   outcome_unknown; record_too_large; answer_lost, if the command has reached this member in a snapshot.
   awaitable<replicated::group_answer> apply(bytes_view command, duration limit) {
     const std::size_t allowed = ordering_->max_command_bytes();
     if (command.size() > allowed) co_return lockstep::detail::too_large_answer(command.size(), allowed);

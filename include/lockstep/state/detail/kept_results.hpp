@@ -37,14 +37,14 @@ class kept_results {
     for (index_t index = first; index <= last && next != results_.end() && next->first.index == index; ++index, ++next)
       use(next->first, std::move(next->second));
   }
-  /// The same for one record.
+  /// The same for one record. @param index  0: the record is applied, but its index is no longer known.
   [[nodiscard]] replicated::group_answer take(const claim& own, index_t index) {
     replicated::group_answer answer;
     take(own, index, index, [&answer](const position& at, byte_buffer result) {
       answer.at = at;
       answer.result = std::move(result);
     });
-    answer.outcome_unknown = answer.at.index != index;
+    answer.outcome_unknown = answer.at.index == 0;
     if (answer.outcome_unknown) answer.error = errc::answer_lost;
     return answer;
   }
