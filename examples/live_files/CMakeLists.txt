@@ -7,7 +7,7 @@ lockstep_join_files(live_files)
 
 # What is compiled for real::env, and again for the simulator.
 set(replica doubts.cpp download.cpp folder_renames.cpp host.cpp inbox.cpp methods.cpp old_versions.cpp outbox.cpp
-            replica.cpp restore.cpp scanner.cpp seen_journal.cpp transfers.cpp)
+            replica.cpp restart.cpp restore.cpp scanner.cpp seen_journal.cpp transfers.cpp)
 
 add_executable(live_node ${replica} directories.cpp live_node.cpp node.cpp promotion.cpp status.cpp watcher.cpp)
 target_link_libraries(live_node PRIVATE live_files lockstep_examples_members)

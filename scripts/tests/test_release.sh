@@ -25,7 +25,7 @@ END
 for program in scripts/brief_ctest.py scripts/units.py tests/portability/fresh_debian.sh build/tools/cmake \
   build/tools/python3 build/quick/bin/sim_run build/quick/bin/simulated_files \
   build/release/bin/sim_run build/release/bin/raft_search build/release/bin/succession_search \
-  build/release/bin/simulated_files_mutant; do
+  build/release/bin/simulated_files build/release/bin/simulated_files_mutant; do
   printf '#!/bin/sh\necho seed 2 failed\n' >$program
   chmod +x $program
 done

@@ -114,8 +114,11 @@ ORIGINS: dict[tuple[str, str], list[Origin]] = {
     ("live_files/node.cpp", "watcher::too_few_watches"): [
         Origin("examples/live_files/watcher.hpp", r"too_few_watches =")
     ],
+    ("live_files/node.cpp", '"{}", describe(each)'): [
+        Origin("examples/live_files/status.cpp", r'return fmt::format\("node [{][}] has deleted')
+    ],
     ("live_files/node.cpp", '"{}", now'): [
-        Origin("examples/live_files/status.cpp", r"return escape\(users_"),
+        Origin("examples/live_files/status.cpp", r"text = escape\(users_"),
         Origin(*RAFT_TROUBLE, "No space left on device"),
         Origin(*RAFT_TROUBLE, "Disk quota exceeded"),
         Origin("include/lockstep/state/detail/readiness.hpp", r"stalled_disk_text ="),
