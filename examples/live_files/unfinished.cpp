@@ -100,16 +100,14 @@ awaitable<bool> is_unchanged(const folder& users, const std::string& path, const
   co_return read && read->hash == from.hash;
 }
 
-/// The state on which a user has made `disk`. In doubt it is one from before the placements that the user may not have
-/// seen, so that these are not overwritten.
+/// The state on which a user has made `disk`. In doubt it is the oldest, so that nothing is overwritten unseen.
 std::size_t base_of(const std::vector<seen::state>& all, const stamp& disk) {
   for (const bool with_mode : {true, false}) {
     for (std::size_t i = all.size(); i-- != 0;) {
       if (has_inode_of(all[i].is, disk) && (!with_mode || all[i].is->disk.mode == disk.mode)) return i;
     }
   }
-  const auto placed = std::find_if(all.begin() + 1, all.end(), [](const auto& each) { return each.is_placed; });
-  return static_cast<std::size_t>(placed - all.begin()) - 1;
+  return 0;
 }
 
 bool has_bytes(const maybe_known& it) { return it && it->disk.kind == item_kind::file && it->disk.size != 0; }
