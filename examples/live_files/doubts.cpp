@@ -5,7 +5,8 @@ namespace {
 
 constexpr const char* marker = "stage/restored";
 
-/// Whether a file was moved here from the former folder. An inode number alone may have been reused.
+/// Whether a file was moved here from the former folder. is_same_inode() is not enough: without a birth time, it takes
+/// an unpacked file that has got a free inode number for the old one.
 bool was_moved_here(const stamp& was, const stamp& is) {
   return was.is_same_file(is) || (was.inode == is.inode && was.born_ns == is.born_ns && is.born_ns != 0);
 }

@@ -112,8 +112,7 @@ awaitable<void> folder_renames::move(std::string from, std::string to) {
   moved.insert(moved.end(), all.lower_bound(from + "/"), all.lower_bound(after_children(from)));
   const auto renamed = [&](const std::string& path) { return to + path.substr(from.size()); };
   for (auto& [path, known] : moved) {
-    const item* const agreed = of_.files.all().find(renamed(path));
-    known.version = agreed && agreed->looks_like(known.as_item()) ? agreed->version : 0;
+    known.version = of_.files.all().version_of(renamed(path), known.as_item());
     of_.note_placement(path, std::nullopt);
     of_.note_placement(renamed(path), known);
   }

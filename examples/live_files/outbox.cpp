@@ -100,7 +100,7 @@ void outbox::move_to_copy(const finding& found, const verdict& is) try {
     return;
   if (of_.users.move(path, of_.users, copy, placed ? move_mode::exchange : move_mode::no_replace)) return;
   placed ? of_.known.set(path, {placed->disk, placed->hash, 0}) : of_.known.erase(path);
-  of_.known.set(copy, found.as_known(agreed->looks_like(*found.what.is) ? agreed->version : 0));
+  of_.known.set(copy, found.as_known(of_.files.all().version_of(copy, *found.what.is)));
   of_.look_at(copy, hint::written);
 } catch (const std::system_error&) {
   // The file stays at its name.

@@ -63,15 +63,19 @@ awaitable<void> seen_journal::store() {
     auto stored = syncs_ ? journal_->sync() : journal_->durable(journal_->last().index);
     co_await std::move(stored);
   } catch (const std::system_error&) {
-    if (!journal_->failure()) throw;
-    throw system_error(errc::log_failed, journal_->failure_text());
+    throw_if_failed();
+    throw;
   }
 }
 
 awaitable<void> seen_journal::run() {
   const std::error_code why = co_await journal_->failed();
-  if (!journal_->failure()) throw system_error(why);
-  throw system_error(errc::log_failed, journal_->failure_text());
+  throw_if_failed();
+  throw system_error(why);
+}
+
+void seen_journal::throw_if_failed() const {
+  if (journal_->failure()) throw system_error(errc::log_failed, journal_->failure_text());
 }
 
 awaitable<void> seen_journal::keep_up(folder& users) {

@@ -32,6 +32,7 @@ class seen_journal {
  private:
   bool append(bytes_view record);
   void keep_reserve();
+  void throw_if_failed() const;
 
   examples::env& in_;
   seen& known_;

@@ -67,6 +67,11 @@ const item* tree::find(const std::string& path) const {
   return found == items_.end() ? nullptr : &found->second;
 }
 
+index_t tree::version_of(const std::string& path, const item& like) const {
+  const item* const now = find(path);
+  return now && now->looks_like(like) ? now->version : 0;
+}
+
 bool tree::has_children(const std::string& path) const {
   const auto next = items_.lower_bound(path + "/");
   return next != items_.end() && next->first.starts_with(path + "/");
@@ -137,7 +142,7 @@ std::vector<verdict> tree::apply_each(verdict (tree::*rule)(const edit&, const c
 
 verdict tree::apply_edit(const edit& wanted, const context& by) {
   const merged result = merge(wanted, find(wanted.path));
-  if (wanted.is && result.stays) return put({wanted.path, wanted.base, wanted.is, {}, {}, wanted.was, true}, by);
+  if (wanted.is && result.stays) return put(wanted, result, by);
   verdict is = wanted.is || result.stays ? verdict{verdict::what::dropped, 0, {}} : remove(wanted.path, by);
   // The removal may be a part of a rename.
   if (result.widens && (wanted.was->kind == item_kind::folder || has_content(wanted.was->hash)))
@@ -154,11 +159,10 @@ verdict tree::remove(const std::string& path, const context& by) {
   return {verdict::what::taken, 0, {}};
 }
 
-verdict tree::put(edit wanted, const context& by) {
+verdict tree::put(const edit& wanted, merged result, const context& by) {
   std::string path = make_parents(wanted.path, by);
-  if (path != wanted.path) wanted.base = 0;
   const item* const now = find(path);
-  merged result = merge(wanted, now);
+  if (path != wanted.path) result = merge({path, 0, wanted.is, {}, {}, wanted.was, true}, now);
   if (would_orphan(path, *result.stays)) result = {*now, wanted.is};
   if (result.widens) by.widened.push_back(path);
   if (!now || !now->looks_like(*result.stays)) set(path, *result.stays, by);

@@ -109,6 +109,8 @@ struct verdict {
   std::string path;
 };
 
+struct merged;
+
 /// Thread safety: none.
 class tree {
  public:
@@ -124,6 +126,8 @@ class tree {
   std::vector<verdict> apply_old(const change& of, index_t at, std::vector<difference>& changed);
 
   [[nodiscard]] const item* find(const std::string& path) const;
+  /// 0 unless the item at `path` looks like that one.
+  [[nodiscard]] index_t version_of(const std::string& path, const item& like) const;
   [[nodiscard]] bool has_content(const content_hash& hash) const { return contents_.contains(hash); }
   /// Counts the files with that content.
   [[nodiscard]] std::size_t count(const content_hash& hash) const {
@@ -149,7 +153,7 @@ class tree {
   std::vector<verdict> apply_each(verdict (tree::*rule)(const edit&, const context&), const context& by);
   verdict apply_edit(const edit& wanted, const context& by);
   verdict apply_old_edit(const edit& wanted, const context& by);
-  verdict put(edit wanted, const context& by);
+  verdict put(const edit& wanted, merged result, const context& by);
   verdict remove(const std::string& path, const context& by);
   std::string make_parents(std::string path, const context& by);
   [[nodiscard]] std::string copy_beside(const std::string& path, const item& like, const context& by) const;

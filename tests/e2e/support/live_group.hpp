@@ -14,6 +14,7 @@
 #include <gtest/gtest.h>
 #include <nlohmann/json.hpp>
 
+#include <csignal>
 #include <filesystem>
 #include <fstream>
 #include <map>
@@ -51,6 +52,10 @@ class live_group {
   }
   void start_all(const std::vector<std::string>& flags = {}) {
     for (const id each : all) start(each, flags);
+  }
+  void stop(id of) {
+    node(of).signal(SIGTERM);
+    EXPECT_EQ(node(of).wait_exit(), 0);
   }
   [[nodiscard]] process& node(id of) { return *nodes_.at(of); }
 

@@ -14,10 +14,6 @@ constexpr const char* for_children = "system.posix_acl_default";
 
 class live_safety : public testing::Test, protected live_group {
  protected:
-  void stop(id which) {
-    node(which).signal(SIGTERM);
-    EXPECT_EQ(node(which).wait_exit(), 0);
-  }
   /// Opens an item to its owner and one more user, but not to its group. @return false: the disk has no ACLs.
   [[nodiscard]] bool share(const std::string& path, std::uint32_t rights, const char* which = of_item) const {
     const std::uint32_t may = rights << 16U;

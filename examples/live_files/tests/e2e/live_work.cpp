@@ -15,10 +15,6 @@ class live_work : public testing::Test, protected live_group {
     settle("echo x >node1/x");
   }
 
-  void stop(id which) {
-    node(which).signal(SIGTERM);
-    EXPECT_EQ(node(which).wait_exit(), 0);
-  }
   static std::string make_files(const std::string& folder, int count) {
     return "mkdir -p " + folder + "; (cd " + folder + "; for i in $(seq " + std::to_string(count) +
            "); do echo $i >f$i; done); ";
