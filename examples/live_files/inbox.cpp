@@ -104,6 +104,7 @@ awaitable<void> inbox::place_some() {
   if (of_.options.syncs) storing.spawn(sync(ready, trouble));
   storing.spawn(of_.journal.store());
   co_await storing.join_passing_cancellation();
+  if (storing.cancelled()) throw std::system_error(asio::error::operation_aborted);  // neither may be on the disk
 
   std::vector<std::pair<const ready_item*, leftover>> unplaced;
   for (const ready_item& each : ready) {
