@@ -5,6 +5,7 @@
 #include "temporary_directory.hpp"
 
 #include <gtest/gtest.h>
+#include <asio/use_future.hpp>
 
 namespace lockstep::live_files {
 namespace {
@@ -19,10 +20,15 @@ class live_proposer : public testing::Test {
     change made{1, {}};
     made.edits.emplace_back().path = path;
     made.edits.back().is.emplace().kind = item_kind::folder;
-    asio::co_spawn(io, changes.commit(made), asio::detached);
+    (void)finish(changes.commit(made));
+    return duration(files.past().newest(path, 1).at(0).time_ns) - start;
+  }
+  template <class T>
+  T finish(awaitable<T> call) {
+    std::future<T> result = asio::co_spawn(io, std::move(call), asio::use_future);
     io.restart();
     io.run();
-    return duration(files.past().newest(path, 1).at(0).time_ns) - start;
+    return result.get();
   }
 
   awaitable<byte_buffer> commit(bytes_view command) {
@@ -67,6 +73,21 @@ TEST_F(live_proposer, a_change_that_waits_for_a_majority_is_dated_by_its_commit)
   without_majority = 1h;
   EXPECT_EQ(save("b"), 1h);
   EXPECT_EQ(save("c"), 1h);
+}
+
+TEST_F(live_proposer, private_folders_stay_so_below_one_that_has_lost_its_name) {
+  finish(changes.begin_new_records(1));
+  item link;
+  link.kind = item_kind::link;
+  change first{2, {{"a", 0, link, content_way::known, {}}}};
+  (void)finish(changes.commit(first));
+  change second{1, {{"a/b/c", 0, link, content_way::known, {}}}, {{"a", 0750}, {"a/b", 0700}}};
+  const std::vector<verdict> verdicts = finish(changes.commit(second)).value();
+  ASSERT_EQ(verdicts.size(), 1U);
+  const std::string inner = parent_of(verdicts[0].path);
+  ASSERT_EQ(original_of(inner), "a/b");
+  EXPECT_EQ(files.all().find(inner)->mode, 0700U);
+  EXPECT_EQ(files.all().find(parent_of(inner))->mode, 0750U);
 }
 
 }  // namespace
