@@ -114,7 +114,7 @@ awaitable<void> folder_renames::move(std::string from, std::string to) {
   for (auto& [path, known] : moved) {
     known.version = of_.files.all().version_of(renamed(path), known.as_item());
     of_.note_placement(path, std::nullopt);
-    of_.note_placement(renamed(path), known);
+    of_.note_placement(renamed(path), known, "", moved.front().second.disk);
   }
   co_await of_.journal.store();
   const auto is_noted = [&](const auto& each) {

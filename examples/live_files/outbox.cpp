@@ -77,33 +77,31 @@ void outbox::settle(const finding& found, const std::optional<verdict>& is) {
     of_.known.drop_note(path);
     return is ? scanner_.resend(path) : scanner_.add(path, hint::written);
   }
-  if (found.disk) {
-    of_.known.set(path, found.as_known(version_after(of_.files.all(), path, *found.what.is, *is)));
-    if (is->is == verdict::what::kept_elsewhere) move_to_copy(found, *is);
-  } else {
+  if (!found.disk) {
     of_.forget(path);
+  } else if (is->is != verdict::what::kept_elsewhere || !move_to_copy(found, is->path)) {
+    of_.known.set(path, found.as_known(version_after(of_.files.all(), path, *found.what.is, *is)));
   }
   of_.put_in_place(path);
 }
 
 /// An open file that has lost a conflict is renamed to its copy. Otherwise each later write would be a new conflict.
-/// This needs no note: both names have the same content, so an edit that a restart finds at either is a user's.
-void outbox::move_to_copy(const finding& found, const verdict& is) try {
+/// The note of the send still stands, and covers this.
+bool outbox::move_to_copy(const finding& found, const std::string& copy) try {
   const std::string& path = found.what.path;
-  const std::string& copy = is.path;
   const item* const agreed = of_.files.all().find(copy);
-  if (!agreed || !agreed->has_content_of(*found.what.is) || of_.busy.contains(copy)) return;
-  if (agreed->kind != item_kind::file || !of_.users.has_writer(path)) return;
-  if (!of_.users.look(path).value_or(stamp()).is_same_inode(*found.disk)) return;
+  if (!agreed || !agreed->has_content_of(*found.what.is) || of_.busy.contains(copy)) return false;
+  if (agreed->kind != item_kind::file || !of_.users.has_writer(path)) return false;
+  if (!of_.users.look(path).value_or(stamp()).is_same_inode(*found.disk)) return false;
   const known_item* const placed = of_.known.find(copy);
   if (placed && (placed->hash != agreed->hash || !of_.users.look(copy).value_or(stamp()).is_same_file(placed->disk)))
-    return;
-  if (of_.users.move(path, of_.users, copy, placed ? move_mode::exchange : move_mode::no_replace)) return;
-  placed ? of_.known.set(path, {placed->disk, placed->hash, 0}) : of_.known.erase(path);
-  of_.known.set(copy, found.as_known(of_.files.all().version_of(copy, *found.what.is)));
+    return false;
+  if (of_.users.move(path, of_.users, copy, placed ? move_mode::exchange : move_mode::no_replace)) return false;
+  of_.known.swap_with_copy(path, placed, copy, found.as_known(of_.files.all().version_of(copy, *found.what.is)));
   of_.look_at(copy, hint::written);
+  return true;
 } catch (const std::system_error&) {
-  // The file stays at its name.
+  return false;  // the file stays at its name
 }
 
 awaitable<void> outbox::send_large(finding found) {

@@ -20,7 +20,7 @@ class outbox {
   awaitable<void> send(std::vector<finding> all);
   [[nodiscard]] std::map<std::string, std::uint32_t> modes_above(const std::vector<finding>& all) const;
   void settle(const finding& found, const std::optional<verdict>& is);
-  void move_to_copy(const finding& found, const verdict& is);
+  bool move_to_copy(const finding& found, const std::string& copy);
   awaitable<void> send_large(finding found);
   awaitable<bool> prepare_large(finding& found);
 

@@ -143,6 +143,14 @@ void seen::erase(const std::string& path) {
     write({path, std::nullopt, 0, round_, "", false});
 }
 
+void seen::swap_with_copy(const std::string& path, const known_item* placed, const std::string& copy,
+                          const known_item& sent) {
+  const std::optional<known_item> left =
+      placed ? std::optional(known_item{placed->disk, placed->hash, 0}) : std::nullopt;
+  set(copy, sent);
+  left ? set(path, *left) : erase(path);  // last, since it ends the note of the send
+}
+
 void seen::note(const std::string& path, work_note next) {
   write({path, copy_of(path), 0, round_, "", false, std::move(next)});
 }

@@ -35,7 +35,7 @@ struct work_note {
   std::optional<known_item> next;  ///< what is known there afterwards
   index_t after = 0;               ///< of a send: the last record that was applied before
   std::string side{};              ///< of a placement: the temporary path that it moves items from or to, if any
-  stamp stage{};                   ///< the folder of that path
+  stamp stage{};                   ///< the folder of that path; without one, the renamed folder that brings the item
 };
 
 /// Thread safety: none.
@@ -77,6 +77,10 @@ class seen {
   // Each of these ends the path's note and its doubt.
   void set(const std::string& path, const known_item& now);
   void erase(const std::string& path);
+  /// The file `sent` has moved from `path` to its conflict copy. @param placed  was there, and is at `path` now; or
+  /// null.
+  void swap_with_copy(const std::string& path, const known_item* placed, const std::string& copy,
+                      const known_item& sent);
   /// The node may act once the journal has stored the note, and as long as notes() has it.
   void note(const std::string& path, work_note next);
   void drop_note(const std::string& path);

@@ -17,6 +17,7 @@ struct open_path {
   maybe_known known;
   std::optional<work_note> note;      // none for a send that has arrived
   std::vector<seen::state> unsynced;  // empty unless the machine has lost power
+  std::string copy;                   // of a send that has lost a conflict
 };
 
 bool has_inode_of(const maybe_known& known, const std::optional<stamp>& disk) {
@@ -47,6 +48,14 @@ void put_save_back(const open_path& one, folder& users, folder& state) {
     (void)state.move(note.side, users, one.path, disk ? move_mode::exchange : move_mode::no_replace);
 }
 
+bool has_come_with_folder(const open_path& one, const folder& users) {
+  for (std::string above = parent_of(one.path); one.note->side.empty() && !above.empty(); above = parent_of(above)) {
+    const std::optional<stamp> is = users.look(above);
+    if (is && is->is_same_inode(one.note->stage)) return true;
+  }
+  return false;
+}
+
 maybe_known after_placing(const open_path& one, const folder& users, const folder& state) {
   const work_note& note = *one.note;
   const std::optional<stamp> disk = users.look(one.path);
@@ -56,7 +65,7 @@ maybe_known after_placing(const open_path& one, const folder& users, const folde
     if (disk->mode == one.known->disk.mode && disk->mode != note.next->disk.mode) return one.known;
     return disk->modified_ns == note.next->disk.modified_ns ? note.next : half_changed(*one.known, *note.next);
   }
-  if (has_inode_of(note.next, disk)) return note.next;
+  if (has_inode_of(note.next, disk) || has_come_with_folder(one, users)) return note.next;
   // A user may have replaced or removed either item since.
   return has_same_stage(note, state) && !has_inode_of(note.next, state.look(note.side)) ? note.next : one.known;
 }
@@ -73,6 +82,20 @@ void accept_own_mode(seen& known, const std::string& path, const folder& users) 
   now.disk.mode = disk->mode;
   if (is_opened) now.version = 0;
   known.set(path, now);
+}
+
+/// An open file that has lost a conflict may have been renamed to its copy. @return whether it was.
+bool follow_to_copy(seen& known, const tree& now, const open_path& one, const folder& users) {
+  const std::optional<stamp> disk = users.look(one.path);
+  if (has_inode_of(one.known, disk) || !has_inode_of(one.known, users.look(one.copy))) return false;
+  const known_item* placed = known.find(one.copy);
+  const auto noted = known.notes().find(one.copy);
+  if (noted != known.notes().end() && has_inode_of(noted->second.next, disk)) placed = &*noted->second.next;
+  known_item sent = *one.known;
+  sent.version = now.version_of(one.copy, sent.as_item());
+  known.swap_with_copy(one.path, placed && disk && placed->disk.is_same_inode(*disk) ? placed : nullptr, one.copy,
+                       sent);
+  return true;
 }
 
 // --- after a power loss
@@ -160,6 +183,7 @@ std::vector<open_path> open_paths(const seen& known, const tree& now, const hist
     if (const std::optional<verdict> is = is_send ? sent.verdict_on(made, one.note->after) : std::nullopt) {
       one.known = std::exchange(one.note, std::nullopt)->next;
       if (one.known) one.known->version = version_after(now, path, *made.is, *is);
+      one.copy = is->path;
     }
     paths.push_back(std::move(one));
   }
@@ -171,11 +195,17 @@ std::vector<open_path> open_paths(const seen& known, const tree& now, const hist
 awaitable<void> settle_unfinished(seen& known, const tree& now, const history& past, node_id id, folder& users,
                                   folder& state) {
   const std::vector<open_path> all = open_paths(known, now, past, id);
+  std::set<std::string> renamed_to;  // a copy's name may come before or after its original's
   std::size_t count = 0;
   for (const open_path& one : all) {
     if (++count % 500 == 0) co_await let_others_run();
     const bool is_placement = one.note && one.note->is == work_note::of::placement;
     try {
+      if (renamed_to.contains(one.path)) continue;
+      if (one.unsynced.empty() && !one.copy.empty() && follow_to_copy(known, now, one, users)) {
+        renamed_to.insert(one.copy);
+        continue;
+      }
       maybe_known found = one.known;
       if (!one.unsynced.empty()) {
         found = co_await after_power_loss(one, users);

@@ -75,9 +75,10 @@ struct workspace {
   }
 
   /// Notes that the path is about to get `next`, or to lose its item, unless an edit of it is in flight.
-  void note_placement(const std::string& path, std::optional<known_item> next, const std::string& side = "") {
+  void note_placement(const std::string& path, std::optional<known_item> next, const std::string& side = "",
+                      stamp stage = {}) {
     if (busy.contains(path)) return;
-    const stamp stage = side.empty() ? stamp() : state.look(parent_of(side)).value_or(stamp());
+    if (!side.empty()) stage = state.look(parent_of(side)).value_or(stamp());
     known.note(path, {work_note::of::placement, std::move(next), 0, side, stage});
   }
   /// Whether that note still stands. Anything that the scanner finds there ends it.

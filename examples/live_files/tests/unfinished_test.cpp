@@ -37,14 +37,14 @@ class live_unfinished : public testing::Test {
   }
   void exchange() { ASSERT_FALSE(state->move(side, *users, "d/f", move_mode::exchange)); }
   /// @return the version on which the node takes the file to be based.
-  index_t restart() {
+  index_t restart(const std::string& path = "d/f") {
     asio::io_context io;
     const tree now;
     const history past;
     asio::co_spawn(io, settle_unfinished(known, now, past, 1, *users, *state), asio::detached);
     io.run();
     EXPECT_TRUE(known.notes().empty());
-    return known.find("d/f")->version;
+    return known.find(path) ? known.find(path)->version : 0;
   }
 
   const std::string side = "stage/tmp-1";
@@ -78,6 +78,17 @@ TEST_F(live_unfinished, a_save_that_the_exchange_has_taken_away_is_put_back) {
   exchange();
   EXPECT_EQ(restart(), 1U);
   EXPECT_EQ(hash_at_once(*users->open("d/f")), saved.hash);
+}
+
+TEST_F(live_unfinished, a_missing_file_of_a_renamed_folder_is_deleted_only_if_the_folder_has_moved) {
+  const work_note arrival{work_note::of::placement, *known.find("d/f"), 0, "", *users->look("d")};
+  ASSERT_FALSE(users->erase("d/f"));
+  users->make_folder("e");
+  known.note("e/f", arrival);
+  EXPECT_EQ(restart("e/f"), 0U);
+  ASSERT_FALSE(users->move("d", *users, "e", move_mode::replace));
+  known.note("e/f", arrival);
+  EXPECT_EQ(restart("e/f"), 1U);
 }
 
 TEST_F(live_unfinished, a_folder_that_was_opened_for_the_placement_is_no_edit) {
