@@ -671,5 +671,23 @@ TEST_F(live_files_upgrade, node_by_node_while_users_write) {
   EXPECT_TRUE(eventually([&] { return status().find("older records") == std::string::npos; })) << status();
 }
 
+TEST_F(live_files_upgrade, an_older_node_that_is_added_later_is_named_and_gets_no_vote) {
+  const auto ctl = [&](std::vector<std::string> words) {
+    words.insert(words.begin(), {today("live_ctl"), "--endpoints", at_[1]});
+    return run(std::move(words));
+  };
+  const auto shows = [&](const std::string& text) { return ctl({"status"}).out.find(text) != std::string::npos; };
+  nodes_[1] =
+      start({today("live_node"), "--id", "1", "--listen", at_[1], "--peer", "1=" + at_[1], "--folder", folder(1)});
+  std::ofstream(file(1, 1)) << content(1);
+  ASSERT_EQ(ctl({"wait"}).code, 0);
+  nodes_[2] = start({released("live_node"), "--id", "2", "--listen", at_[2], "--join", "--folder", folder(2)});
+  const run_result added = ctl({"add", "2", at_[2]});
+  ASSERT_EQ(added.code, 0) << added.err;
+  EXPECT_TRUE(eventually([&] { return shows("node 2 is of an older version"); })) << ctl({"status"}).out;
+  EXPECT_EQ(ctl({"promote", "2", "--timeout", "2s"}).code, 1);
+  EXPECT_TRUE(has(1, 1));
+}
+
 }  // namespace
 }  // namespace lockstep::e2e
