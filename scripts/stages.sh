@@ -135,7 +135,12 @@ stage_seeds() {
 stage_mutants() {
   ./dev programs sim_run simulated_files_mutant
   $bin/sim_run --mutants --seeds 10000 --ranges 1
-  { $bin/simulated_files_mutant 200 || true; } | grep '^seed [0-9]* failed' # the real one passes these seeds
+  bugs=$(sed -n 's/.*planted("\([^"]*\)").*/\1/p' tests/mutants/live_files.mutants)
+  for bug in $bugs; do
+    printf '%s: ' "$bug"
+    # The real program passes these seeds.
+    { LOCKSTEP_MUTANT=$bug $bin/simulated_files_mutant 1000 || true; } | grep '^seed [0-9]* failed'
+  done
 }
 
 stage_debian13() { tests/portability/fresh_debian.sh trixie; }

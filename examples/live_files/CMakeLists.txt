@@ -1,7 +1,8 @@
 # What needs no environment.
-add_library(live_files STATIC acl.cpp content_hash.cpp deletions.cpp history.cpp ignore.cpp machine.cpp merge.cpp
-                              moment.cpp old_records.cpp placing.cpp posix_folder.cpp proposer.cpp reading.cpp
-                              recent_contents.cpp seen.cpp store.cpp tree.cpp unfinished.cpp watch_table.cpp)
+set(pure acl.cpp content_hash.cpp deletions.cpp history.cpp ignore.cpp machine.cpp merge.cpp moment.cpp old_records.cpp
+         placing.cpp posix_folder.cpp proposer.cpp reading.cpp recent_contents.cpp seen.cpp store.cpp tree.cpp
+         unfinished.cpp watch_table.cpp)
+add_library(live_files STATIC ${pure})
 target_link_libraries(live_files PUBLIC lockstep_examples_common)
 lockstep_join_files(live_files)
 
@@ -28,13 +29,20 @@ if(LOCKSTEP_SANITIZE)  # optimizing it would take longer than its few seeds do
 endif()
 lockstep_join_files(simulated_files)
 
-# The same with the bug of tests/mutants/live_files.mutants. `./dev release` expects it to fail.
+# The same with the bugs of tests/mutants/live_files.mutants. `./dev release` expects it to fail with each.
 if(LOCKSTEP_BUILD_TESTS)
-  list(TRANSFORM replica REPLACE "^outbox.cpp$" "${lockstep_hooked}/examples/live_files/outbox.cpp")
-  add_executable(simulated_files_mutant EXCLUDE_FROM_ALL ${replica} ${simulation})
+  set(hooked "")
+  foreach(file IN LISTS pure replica)
+    if("examples/live_files/${file}" IN_LIST lockstep_hooked_files)
+      set(file "${lockstep_hooked}/examples/live_files/${file}")
+    endif()
+    list(APPEND hooked "${file}")
+  endforeach()
+  add_executable(simulated_files_mutant EXCLUDE_FROM_ALL ${hooked} ${simulation})
   set_target_properties(simulated_files_mutant PROPERTIES EXPORT_COMPILE_COMMANDS OFF)
   target_compile_definitions(simulated_files_mutant PRIVATE LOCKSTEP_SIMULATED)
-  target_compile_options(simulated_files_mutant PRIVATE -O0 -w)  # the copy has a pragma for headers
-  target_link_libraries(simulated_files_mutant PRIVATE live_files lockstep_compiled_sim_raft)
+  target_compile_options(simulated_files_mutant PRIVATE -O1 -g0 -w  # the copies have a pragma for headers
+                         "SHELL:-include ${CMAKE_CURRENT_SOURCE_DIR}/simulation/planted.hpp")
+  target_link_libraries(simulated_files_mutant PRIVATE lockstep_examples_common lockstep_compiled_sim_raft)
   lockstep_join_files(simulated_files_mutant)
 endif()

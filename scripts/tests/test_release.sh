@@ -14,6 +14,8 @@ git init -q
 mkdir -p .ci scripts build/tools build/release/bin build/quick/bin tests/support tests/portability include docs debian
 echo /build >.gitignore
 touch tests/support/long_searches.txt
+mkdir tests/mutants
+echo 'planted("bug")' >tests/mutants/live_files.mutants
 cp "$scripts/release.sh" "$scripts/stages.sh" scripts
 cp "$scripts/../.ci/run" .ci
 cat >dev <<'END'

@@ -30,6 +30,16 @@ class checker {
     }
     fail_soon("n" + std::to_string(at) + " changes " + path + ", where no other node's user has worked");
   }
+  /// An edit that the node has not noticed yet moves with its folder.
+  void on_nodes_rename(node_id at, const std::string& from, const std::string& to) {
+    if (work_[at].since_settled.contains(top_of(from))) on_users_change(at, to);
+  }
+  /// A node has placed a text where its own user had deleted or overwritten it.
+  void on_return(node_id at, const content_hash& text, const std::string& path) const {
+    if (is_certain(text)) fail_soon("n" + std::to_string(at) + " brings " + texts.saved.at(text) + " back to " + path);
+  }
+  /// The group has begun the new records, at that index or before.
+  void on_new_records(index_t applied) { old_up_to_ = old_up_to_.value_or(applied); }
   void on_send(node_id at, const std::string& path) {
     if (!work_[at].since_settled.contains(top_of(path)))
       fail_soon("n" + std::to_string(at) + " sends " + path + ", where its user has not worked");
@@ -38,7 +48,6 @@ class checker {
   void on_setback(node_id at) {
     work_[at].repairs = true;
     work_[at].since_settled = work_[at].ever;
-    has_guessed_ |= !work_[at].ever.empty();
   }
   /// Its folder and its state are set back together, to a time when it had nothing to send.
   void on_older_disk(node_id at) { work_[at].repairs = true; }
@@ -57,6 +66,7 @@ class checker {
     for (const event& each : files.past().all()) {
       if (each.index > checked_) on_send(each.author, each.path);
     }
+    check_folders_rights(files);
     checked_ = members.front()->running->space().on.applied();
     for (auto& [at, its] : work_) its = {{}, std::move(its.ever), false};
   }
@@ -85,9 +95,8 @@ class checker {
 
   /// No text is back where a user has deleted or overwritten it, or has won a conflict against its own successor.
   void check_given_up_texts(const machine& files) const {
-    if (has_guessed_) return;
     for (const auto& [path, is] : files.all().all()) {
-      if (is_unmoved(is.hash) && texts.given_up_at.contains({is.hash, path}))
+      if (is_certain(is.hash) && texts.given_up_at.contains({is.hash, path}))
         run_.require(texts.saved.at(is.hash) + " is back at " + path + ", where a user has given it up");
     }
     std::map<std::string, content_hash> now;
@@ -96,7 +105,7 @@ class checker {
       const std::string original = original_of(each.path);
       const std::size_t name = original.rfind('/') + 1;
       const std::string copy = original.substr(0, name) + conflict_name(original.substr(name), each.author, each.index);
-      if (each.path == copy && is_unmoved(text) && is_unmoved(now[original]) && succeeds(text, now[original]))
+      if (each.path == copy && is_certain(text) && is_certain(now[original]) && succeeds(text, now[original]))
         run_.require(each.path + " is a conflict copy, but its user had seen " + texts.saved.at(now[original]));
     }
   }
@@ -108,13 +117,23 @@ class checker {
     bool repairs = false;
   };
 
+  /// No user opens a folder to others. The old records may, and users then rename it.
+  void check_folders_rights(const machine& files) const {
+    const auto is_open = [](const item& is) { return is.kind == item_kind::folder && (is.mode & 0007U) != 0; };
+    for (const event& each : files.past().all()) {
+      if (each.after && is_open(*each.after) && each.index <= old_up_to_.value_or(each.index)) return;
+    }
+    for (const auto& [path, is] : files.all().all())
+      run_.require(!is_open(is), path + " has rights that no user gave it");
+  }
+
   /// The caller is a node, whose code would catch an exception.
   void fail_soon(const std::string& why) const {
     run_.in().at(run_.in().elapsed(), [why] { sim::simulation::require(why); });
   }
 
-  [[nodiscard]] bool is_unmoved(const content_hash& text) const {
-    return texts.saved.contains(text) && !texts.moved.contains(text);
+  [[nodiscard]] bool is_certain(const content_hash& text) const {
+    return texts.saved.contains(text) && !texts.moved.contains(text) && !texts.in_doubt.contains(text);
   }
   [[nodiscard]] bool succeeds(content_hash text, const content_hash& earlier) const {
     for (auto before = texts.successor_of.find(text); before != texts.successor_of.end();
@@ -136,8 +155,8 @@ class checker {
 
   sim::simulation& run_;
   std::map<node_id, work> work_;
-  bool has_guessed_ = false;  // a node with a user could not know what that user has left
   index_t checked_ = 0;
+  std::optional<index_t> old_up_to_;
 };
 
 }  // namespace lockstep::live_files

@@ -30,6 +30,7 @@ class daily_work {
     work_until_ = faults.begin + faults.lasts + 3s;
     hire();
     plan_interruptions(faults.begin, faults.begin + faults.lasts);
+    if (random_.chance(0.5)) keep_checkpointing(nodes_.sites.back());
     run_.on_fault = std::bind_front(&daily_work::hit, this);
     run_.chaos(faults);
     run_.calm();
@@ -97,7 +98,7 @@ class daily_work {
     if (at.computer->running() || &at != restored_ || !random_.chance(0.2)) return at.editor->do_something();
     const bool is_new_folder = random_.chance(0.5);
     if (is_new_folder) group::close_files(at);
-    if (is_new_folder) nodes_.check.on_setback(at.id);
+    if (is_new_folder) nodes_.note_setback(at);
     return at.editor->restore_backup(is_new_folder);
   }
 
@@ -135,9 +136,31 @@ class daily_work {
       const duration time = from + duration(random_.below(static_cast<std::uint64_t>((to - from).count())));
       interrupt_at(time, nodes_.sites[random_.below(nodes_.sites.size())]);
     }
-    nodes_.on_nodes_change = [this, interrupt_at, from, rate = 0.02 * random_.unit()](workplace& at) {
-      if (nodes_.now() >= from && random_.chance(rate)) interrupt_at(nodes_.now() + pause_of_up_to(1ms) / 100, at);
+    nodes_.on_nodes_change = [this, interrupt_at, from, rate = 0.02 * random_.unit()](workplace& at,
+                                                                                      const std::string& path) {
+      if (nodes_.now() < from || !random_.chance(group::is_renamed(at, path) ? 20 * rate : rate)) return;
+      const bool is_at_once = !is_calm_ && random_.chance(0.3);
+      const duration time = nodes_.now() + (is_at_once ? 0s : pause_of_up_to(1ms) / 100);
+      is_at_once ? nodes_.kill_at_once(at) : interrupt_at(time, at);
+      if (at.id <= staffed_ && user::works_at(path))
+        run_.in().at(time + 1us, [this, &at, path] { overwrite(at, path); });
     };
+  }
+
+  void overwrite(workplace& at, const std::string& path) {
+    if (is_calm_ || at.disk.is_full()) return;
+    nodes_.act(at, [&] {
+      if (at.disk.users().has_writer(path)) return at.editor->append();
+      return random_.chance(0.5) ? at.editor->save(path) : at.editor->remove(path);
+    });
+  }
+
+  void keep_checkpointing(workplace& at) {
+    run_.in().at(nodes_.now() + pause_of_up_to(1s) + 20ms, [this, &at] {
+      if (is_calm_) return;
+      group::checkpoint(at);
+      keep_checkpointing(at);
+    });
   }
 
   void hit(const sim::fault_event& fault, const sim::node& target) {

@@ -14,8 +14,8 @@ class episodes {
 
   void play() {
     if (nodes_.sites.size() > founders) replace_founder();
-    for (const auto each : {&episodes::merge_changes, &episodes::delete_many, &episodes::set_disk_back,
-                            &episodes::work_alone, &episodes::work_in_doubt}) {
+    for (const auto each : {&episodes::merge_changes, &episodes::send_late, &episodes::delete_many,
+                            &episodes::set_disk_back, &episodes::work_alone, &episodes::work_in_doubt}) {
       if (random_.chance(0.5)) (this->*each)(nodes_.any_member());
     }
   }
@@ -91,10 +91,12 @@ class episodes {
     nodes_.await_sent(first);
     is_off ? second.computer->start() : run_.in().net().rejoin(*second.computer);
     nodes_.settle();
-    for (const auto& [path, both] : deeds) check_merge(path, before[path], both.first, both.second);
+    for (const auto& [path, both] : deeds)
+      check_merge(path, before[path], both.first, both.second, first.told_as_wider.contains(path));
   }
 
-  void check_merge(const std::string& path, const item& before, const deed& first, const deed& second) const {
+  void check_merge(const std::string& path, const item& before, const deed& first, const deed& second,
+                   bool is_told) const {
     const item* const now = nodes_.files().all().find(path);
     const item* copy = nullptr;
     for (const std::string& each : nodes_.files().all().conflicts()) {
@@ -115,11 +117,57 @@ class episodes {
       return run_.require(!is_wider, "a conflict has widened the permissions of " + path);
     }
     run_.require(now->mode == (first.mode || second.mode ? allowed : before.mode), path + " has other permissions");
+    for (const deed* const each : {&first, &second})
+      run_.require(is_told || !each->edits || !is_wider(*now, each->left),
+                   path + " has wider rights, and no log says so");
     run_.require(now->modified_ns == std::max(first.left.modified_ns, second.left.modified_ns),
                  path + " has another time");
   }
 
+  // --- an edit that outlives its node
+
+  /// A node is killed while an edit is on its way. That may arrive after the next one.
+  void send_late(workplace& at) {
+    const auto delay = [&](duration by) {
+      for (const site* const each : nodes_.members) run_.in().net().delay(*at.computer, *each->computer, by);
+    };
+    const auto save = [&](const std::string& text) {
+      nodes_.act(at, [&] {
+        write(at, "late", text);
+        return "saves " + text;
+      });
+    };
+    save("none");
+    nodes_.settle();
+    save("first");
+    (void)run_.in().run_until([&] { return at.running->space().busy.contains("late"); }, 1s);
+    delay(duration(random_.below(1'500'000'000)));  // only briefly, so that other connections end with the process
+    run_.in().run_for(duration(random_.below(20'000'000)));
+    delay(0s);
+    at.computer->crash();
+    const bool is_removed = random_.chance(0.5);
+    if (is_removed) nodes_.act(at, [&] { return at.editor->remove("late"); });
+    if (!is_removed) save("second");
+    const tree::items left = items_in(at.disk.users());
+    at.computer->start();
+    run_.in().run_for(1500ms);
+    nodes_.settle();
+    run_.require(nodes_.files().all().all().size() == left.size() && missing_from(at.disk.users(), left).empty(),
+                 "a late edit has undone the next one");
+  }
+
   // --- mass deletions
+
+  /// The disk fills up when the node learns of the deletion, and the node is killed while it is full.
+  void fill_disk_at_deletion(workplace& at, const std::string& path) {
+    const auto has_learned = [&] { return !at.running || !at.running->space().files.all().find(path); };
+    run_.require(run_.in().run_until(has_learned, 60s), "a deletion does not arrive");
+    at.computer->storage.set_capacity(0);
+    run_.in().run_for(duration(random_.below(300'000'000)));
+    at.computer->crash();
+    at.computer->storage.set_capacity(UINT64_MAX);
+    at.computer->start();
+  }
 
   void erase_slowly(workplace& at, const std::string& path, duration pause) {
     for (const std::string& name : at.disk.users().list(path)) erase_slowly(at, join_path(path, name), pause);
@@ -142,8 +190,9 @@ class episodes {
   void delete_many(workplace& at) {
     const std::uint64_t count = random_.between(20, 40);
     nodes_.act(at, [&] {
-      at.disk.users().make_folder("many");
-      for (std::uint64_t i = 0; i <= count; ++i) write(at, "many/" + std::to_string(i), std::to_string(i % 8));
+      for (const char* const each : {"many", "many/more"}) at.disk.users().make_folder(each);
+      for (std::uint64_t i = 0; i <= count; ++i)
+        write(at, (i % 2 == 0 ? "many/" : "many/more/") + std::to_string(i), std::to_string(i % 8));
       return "makes many";
     });
     nodes_.settle();
@@ -161,11 +210,12 @@ class episodes {
     if (is_whole && random_.chance(0.5)) make_ignored_files(at);
     erase_slowly(at, is_whole ? "" : "many", pause);
     run_.in().run_for(is_whole ? 3s : 0s);
+    if (!is_whole && random_.chance(0.5)) fill_disk_at_deletion(nodes_.other_member(at), "many");
     at.longest_event_delay = usual_delay;
     if (is_whole) {
       at.computer->crash();
       at.disk.replace_folder();
-      nodes_.check.on_setback(at.id);
+      nodes_.note_setback(at);
       at.computer->start();
     }
     nodes_.settle();
@@ -180,7 +230,7 @@ class episodes {
       run_.require(told.files == count && told.within == "many" && told.author == at.id,
                    each->computer->name + " does not tell of the deletion");
       const auto undone = nodes_.files().past().changed_since(told.before, "many");
-      run_.require(undone.size() == count + 1, "a restore would not bring all files back");
+      run_.require(undone.size() == count + 2, "a restore would not bring all files back");
     }
   }
 
@@ -249,7 +299,7 @@ class episodes {
       at.disk.sync_now();  // the folder is ahead of the journal
       at.disk.lose_power(random_);
     }
-    nodes_.check.on_setback(at.id);
+    nodes_.note_setback(at);
     nodes_.act(at, [&] { return at.editor->put_back(); });
     const tree::items found = items_in(at.disk.users());
     at.computer->start();

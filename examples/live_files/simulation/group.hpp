@@ -13,7 +13,10 @@ struct workplace : site {
   std::optional<user> editor;
   std::deque<worker> workers;
   bool is_user_acting = false;
+  bool has_new_records = false;
+  bool is_set_back = false;  ///< until its node has compared the folder
   duration full_until{0};
+  std::set<std::string> told_as_wider;  ///< the paths that its log has named
 };
 
 enum class ending : std::uint8_t { stop, kill, power_loss };
@@ -30,7 +33,7 @@ class group {
   std::deque<workplace> sites;
   std::vector<site*> members;
   /// Called when a node has changed its folder.
-  std::function<void(workplace&)> on_nodes_change = [](workplace&) {};
+  std::function<void(workplace&, const std::string& path)> on_nodes_change = [](workplace&, const std::string&) {};
 
   /// The caller adds it to `members` when the group does.
   workplace& add_site() {
@@ -56,9 +59,22 @@ class group {
 
   /// Lets a user work. @param work  returns a line for the timeline.
   void act(workplace& at, const std::function<std::string()>& work) {
+    if (has_compared(at)) at.is_set_back = false;
     const bool was_acting = std::exchange(at.is_user_acting, true);
     note(at, work());
     at.is_user_acting = was_acting;
+    if (at.is_set_back) at.editor->doubt_work();
+    // With the old records, a new time wins against a deletion.
+    at.has_new_records |= at.running && at.running->space().files.has_new_records();
+    if (at.has_new_records && at.running) check.on_new_records(at.running->space().on.applied());
+    if (!at.has_new_records) at.editor->given_up_here.clear();
+  }
+
+  /// After a power loss, or when the folder is replaced.
+  void note_setback(workplace& at) {
+    check.on_setback(at.id);
+    at.editor->doubt_work();
+    at.is_set_back = true;
   }
 
   /// The node starts again within half a second.
@@ -78,18 +94,46 @@ class group {
     });
   }
 
+  /// For a caller within the node's own turn. The node writes nothing more to its logs.
+  void kill_at_once(workplace& at) {
+    at.computer->storage.crash();
+    run_.in().at(now(), [this, &at] {
+      interrupt(at, ending::kill);
+      at.computer->storage.crash_process();
+    });
+  }
+
   void cut_power_of_folder(workplace& at) {
     close_files(at);
     const tree::items in_folder = items_in(at.disk.users());
+    std::map<std::string, std::optional<stamp>> put_back;
+    for (const auto& [path, is] : in_folder) {
+      if (check.texts.moved.contains(is.hash)) put_back[path] = at.disk.users().look(path);
+    }
     at.disk.lose_power(random_);
+    // The return of a file may be undone together with its removal, which the group has.
+    for (const auto& [path, was] : put_back) {
+      if (at.disk.users().look(path) != was) check.texts.cut_off.insert(in_folder.at(path).hash);
+    }
     // A copy at another path does not save the text: the group may have replaced that one already.
     check.texts.cut_off.merge(thinned_out_in(at.disk.users(), in_folder));
-    check.on_setback(at.id);
+    note_setback(at);
+  }
+
+  /// What a node places is no filled folder and no open file, so it has renamed those.
+  static bool is_renamed(const site& at, const std::string& path) {
+    return !at.disk.users().list(path).empty() || at.disk.users().has_writer(path);
   }
 
   static void close_files(workplace& at) {
     at.editor->close();
     for (worker& each : at.workers) each.stop();
+  }
+
+  /// What a node does every 30 s, which is longer than the users work.
+  static void checkpoint(workplace& at) {
+    if (!has_compared(at) || at.computer->paused()) return;
+    at.running->space().tasks.spawn(at.running->space().known.checkpoint(at.disk.users()));
   }
 
   /// Asks a running member for the change, and does not wait.
@@ -121,12 +165,17 @@ class group {
   }
 
  private:
+  static bool has_compared(const site& at) {
+    return at.running && at.running->to_send() == 0 && !at.disk.state().look("stage/restored");
+  }
+
   awaitable<void> ask_for(replica& at, raft::change wanted) {
     const raft::group_answer done = co_await at.member().change(wanted, std::chrono::seconds(2));
     if (done.ok()) has_changed_ = wanted;
   }
 
   void watch_node(workplace& at, replica& node) {
+    node.space().on_widened = [&at](const std::string& path) { at.told_as_wider.insert(path); };
     seen& known = node.space().known;
     known.append = [this, &at, &known, append = known.append, is_settled = false](bytes_view record) mutable {
       is_settled |= known.notes().empty();  // the last incarnation's notes were checked when it wrote them
@@ -144,7 +193,14 @@ class group {
     if ((mask & (IN_MOVED_FROM | IN_MOVED_TO)) != 0)
       note(at, ((mask & IN_MOVED_TO) != 0 ? "its node places " : "its node takes away ") + path);
     check.on_nodes_change(at.id, path);
-    on_nodes_change(at);
+    if (const file_ptr file =
+            (mask & IN_MOVED_TO) != 0 && user::works_at(path) ? at.disk.users().open(path) : nullptr) {
+      const content_hash text = hash_at_once(*file);
+      if (at.editor->given_up_here.contains({text, path})) check.on_return(at.id, text, path);
+    }
+    if ((mask & IN_MOVED_FROM) != 0) last_taken_ = path;
+    if ((mask & IN_MOVED_TO) != 0 && is_renamed(at, path)) check.on_nodes_rename(at.id, last_taken_, path);
+    on_nodes_change(at, path);
   }
 
   void note(const site& at, const std::string& text) {
@@ -183,6 +239,7 @@ class group {
   sim::simulation& run_;
   sim::random_stream random_;
   raft::change has_changed_;
+  std::string last_taken_;
   index_t noted_ = 0;  // the timeline has the records up to this one
 };
 

@@ -181,9 +181,12 @@ class memory_disk::directory final : public folder {
 
   [[nodiscard]] std::uint64_t free_bytes() const override { return disk_.is_full() ? 0 : UINT64_MAX; }
   [[nodiscard]] std::uint64_t free_inodes() const noexcept override { return disk_.free_inodes_; }
+  /// It may miss what changes while it runs.
   awaitable<void> sync_all() override {
+    const bool is_early = ++disk_.full_syncs_ % 2 == 0;
+    if (is_early) disk_.sync_now();
     co_await disk_.wait_for_disk();
-    disk_.sync_now();
+    if (!is_early) disk_.sync_now();
   }
   [[nodiscard]] std::string boot_id() const override { return std::to_string(disk_.boots_); }
 

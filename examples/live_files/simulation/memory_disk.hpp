@@ -71,6 +71,7 @@ class memory_disk {
   std::uint64_t last_inode_ = 0;
   std::uint64_t free_inodes_ = UINT32_MAX;
   std::uint64_t boots_ = 0;
+  std::uint64_t full_syncs_ = 0;
   std::unique_ptr<folder> users_;
   std::unique_ptr<folder> state_;
   std::unique_ptr<folder> outside_;

@@ -20,6 +20,8 @@ class user {
   user(memory_disk& on, ledger& notes, sim::random_stream random)
       : disk_(on), folder_(on.users()), ledger_(notes), random_(random) {}
 
+  std::set<std::pair<content_hash, std::string>> given_up_here;  ///< with their paths
+
   /// Whether users work at this path. They leave the workers' folders alone.
   static bool works_at(const std::string& path) { return std::ranges::count(names, top_of(path)) != 0; }
 
@@ -101,7 +103,20 @@ class user {
     return "puts back " + path;
   }
 
+  /// The text is lost if the node has taken the open file out of the folder.
+  std::string append() {
+    if (!open_) return "";
+    const std::string name = "text " + std::to_string(1000 + ledger_.saved.size());
+    const std::string path = memory_disk::path_of(*open_);
+    ledger_.given_up.insert(hash_at_once(*open_));
+    if (!path.empty()) give_up(path);
+    open_->write(open_->look().size, as_bytes(name));
+    if (!path.empty()) note_edit(path);
+    return "appends " + note_text(*open_, name, path);
+  }
   void close() { open_ = nullptr; }
+  /// The node cannot know which of the work so far is in the folder.
+  void doubt_work() { ledger_.in_doubt.merge(std::exchange(handled_, {})); }
 
   void take_backup() {
     backup_.clear();
@@ -154,23 +169,13 @@ class user {
     const content_hash hash = hash_at_once(file);
     if (const auto before = last_given_up_.find(path); before != last_given_up_.end())
       ledger_.successor_of[hash] = before->second;
+    handled_.insert(hash);
     return ledger_.saved[hash] = name + " at " + path;
   }
   std::string keep_open(const std::string& path) {
     close();
     open_ = disk_.open_for_writing(path);
     return open_ ? "opens " + path : "";
-  }
-  /// The text is lost if the node has taken the open file out of the folder.
-  std::string append() {
-    if (!open_) return "";
-    const std::string name = "text " + std::to_string(1000 + ledger_.saved.size());
-    const std::string path = memory_disk::path_of(*open_);
-    ledger_.given_up.insert(hash_at_once(*open_));
-    if (!path.empty()) give_up(path);
-    open_->write(open_->look().size, as_bytes(name));
-    if (!path.empty()) note_edit(path);
-    return "appends " + note_text(*open_, name, path);
   }
   /// Replaces a file by a copy with the same time, as gzip and gunzip do.
   std::string recreate(const std::string& path) {
@@ -222,6 +227,8 @@ class user {
       ledger_.given_up.insert(each.hash);
       ledger_.given_up_at.emplace(each.hash, below);
       last_given_up_[below] = each.hash;
+      handled_.insert(each.hash);
+      given_up_here.emplace(each.hash, below);
     }
   }
   std::string rename(const std::string& from, const std::string& to) {
@@ -242,6 +249,7 @@ class user {
   ledger& ledger_;
   sim::random_stream random_;
   std::map<std::string, content_hash> last_given_up_;
+  std::set<content_hash> handled_;  // saved or given up
   file_ptr open_;
   std::optional<std::pair<std::string, content_hash>> moved_out_;
   std::set<content_hash> returned_;
