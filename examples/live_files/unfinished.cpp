@@ -59,7 +59,7 @@ bool has_come_with_folder(const open_path& one, const folder& users) {
 maybe_known after_placing(const open_path& one, const folder& users, const folder& state) {
   const work_note& note = *one.note;
   const std::optional<stamp> disk = users.look(one.path);
-  if (!note.next) return disk ? one.known : std::nullopt;
+  if (!note.next) return has_inode_of(one.known, disk) ? one.known : std::nullopt;  // another item replaces none
   if (has_inode_of(one.known, disk)) {
     if (!has_inode_of(note.next, disk)) return one.known;
     if (disk->mode == one.known->disk.mode && disk->mode != note.next->disk.mode) return one.known;

@@ -66,6 +66,13 @@ TEST_F(live_unfinished, a_user_has_deleted_the_placed_file) {
   EXPECT_EQ(restart(), 2U);
 }
 
+TEST_F(live_unfinished, a_file_that_is_saved_after_a_removal_replaces_no_version) {
+  known.note("d/f", {work_note::of::placement, std::nullopt, 0, side, *state->look("stage")});
+  ASSERT_FALSE(users->move("d/f", *state, "stored", move_mode::no_replace));
+  (void)write(*users, "d/f", "another", 0);
+  EXPECT_EQ(restart(), 0U);
+}
+
 TEST_F(live_unfinished, a_lost_store_is_no_sign_of_a_placement) {
   ASSERT_FALSE(users->erase("d/f"));
   ASSERT_FALSE(state->move("stage", *state, "away", move_mode::no_replace));
