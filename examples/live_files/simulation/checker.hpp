@@ -1,6 +1,7 @@
 // checker: knows what each user has done, and what the nodes may therefore do.
 //
-// It excuses only what the manual says of a power loss, a replaced folder and an older disk.
+// It excuses only what the manual says of a power loss, a replaced folder, an older disk, the old records, and a kill
+// during a rename.
 #pragma once
 
 #include "live_files/content_hash.hpp"

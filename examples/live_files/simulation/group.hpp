@@ -14,7 +14,8 @@ struct workplace : site {
   std::deque<worker> workers;
   bool is_user_acting = false;
   bool has_new_records = false;
-  bool is_set_back = false;  ///< until its node has compared the folder
+  bool is_set_back = false;                              ///< until its node has compared the folder
+  std::optional<std::pair<std::string, stamp>> renamed;  ///< by its node, which has been busy or off since
   duration full_until{0};
   std::set<std::string> told_as_wider;  ///< the paths that its log has named
 };
@@ -60,10 +61,13 @@ class group {
   /// Lets a user work. @param work  returns a line for the timeline.
   void act(workplace& at, const std::function<std::string()>& work) {
     if (has_compared(at)) at.is_set_back = false;
+    if (has_compared(at)) at.renamed.reset();
     const bool was_acting = std::exchange(at.is_user_acting, true);
     note(at, work());
     at.is_user_acting = was_acting;
-    if (at.is_set_back) at.editor->doubt_work();
+    const bool has_lost_renamed =
+        at.renamed && !at.disk.users().look(at.renamed->first).value_or(stamp()).is_same_inode(at.renamed->second);
+    if (at.is_set_back || has_lost_renamed) at.editor->doubt_work();
     // With the old records, a new time wins against a deletion.
     at.has_new_records |= at.running && at.running->space().files.has_new_records();
     if (at.has_new_records && at.running) check.on_new_records(at.running->space().on.applied());
@@ -159,7 +163,7 @@ class group {
   void settle() {
     const duration deadline = now() + std::chrono::seconds(300);
     while (unfinished() && now() < deadline) run_.in().run_for(std::chrono::milliseconds(20));
-    if (members.front()->running) note_history();
+    if (members.front()->running) note_history(*members.front()->running);
     sim::simulation::require(unfinished());
     check.check_folders(members);
   }
@@ -177,6 +181,9 @@ class group {
   void watch_node(workplace& at, replica& node) {
     node.space().on_widened = [&at](const std::string& path) { at.told_as_wider.insert(path); };
     seen& known = node.space().known;
+    if (!known.all().empty() || !known.notes().empty()) {
+      if (at.disk.users().list("").empty()) note_setback(at);  // it takes that for a replaced folder
+    }
     known.append = [this, &at, &known, append = known.append, is_settled = false](bytes_view record) mutable {
       is_settled |= known.notes().empty();  // the last incarnation's notes were checked when it wrote them
       for (const auto& [path, each] : known.notes()) {
@@ -192,15 +199,23 @@ class group {
     if (at.is_user_acting) return check.on_users_change(at.id, path);
     if ((mask & (IN_MOVED_FROM | IN_MOVED_TO)) != 0)
       note(at, ((mask & IN_MOVED_TO) != 0 ? "its node places " : "its node takes away ") + path);
+    if (at.running) note_history(*at.running);
     check.on_nodes_change(at.id, path);
-    if (const file_ptr file =
-            (mask & IN_MOVED_TO) != 0 && user::works_at(path) ? at.disk.users().open(path) : nullptr) {
-      const content_hash text = hash_at_once(*file);
-      if (at.editor->given_up_here.contains({text, path})) check.on_return(at.id, text, path);
-    }
+    if ((mask & IN_MOVED_TO) != 0 && user::works_at(path))
+      run_.in().at(now(), [this, &at, path] { check_placed(at, path); });
     if ((mask & IN_MOVED_FROM) != 0) last_taken_ = path;
-    if ((mask & IN_MOVED_TO) != 0 && is_renamed(at, path)) check.on_nodes_rename(at.id, last_taken_, path);
+    if ((mask & IN_MOVED_TO) != 0 && is_renamed(at, path)) {
+      check.on_nodes_rename(at.id, last_taken_, path);
+      at.renamed = {path, at.disk.users().look(path).value()};
+    }
     on_nodes_change(at, path);
+  }
+
+  /// After the node's turn, in which it may have undone the move.
+  void check_placed(workplace& at, const std::string& path) const {
+    const known_item* const known = at.running ? at.running->space().known.find(path) : nullptr;
+    if (!known || known->version == 0 || at.disk.users().look(path) != known->disk) return;
+    if (at.editor->given_up_here.contains({known->hash, path})) check.on_return(at.id, known->hash, path);
   }
 
   void note(const site& at, const std::string& text) {
@@ -212,14 +227,15 @@ class group {
     run_.in().note(std::move(entry));
   }
 
-  void note_history() {
-    for (const event& each : files().past().all()) {
+  void note_history(replica& of) {
+    if (!run_.in().keep_timeline) return;
+    for (const event& each : of.space().files.past().all()) {
       if (each.index <= noted_) continue;
       const auto text = each.after ? check.texts.saved.find(each.after->hash) : check.texts.saved.end();
       note(sites[each.author - 1], "record " + std::to_string(each.index) + (each.after ? " puts " : " removes ") +
                                        each.path + (text == check.texts.saved.end() ? "" : ": " + text->second));
     }
-    noted_ = members.front()->running->space().on.applied();
+    noted_ = std::max(noted_, of.space().files.past().last_index());
   }
 
   [[nodiscard]] std::optional<std::string> unfinished() const {
