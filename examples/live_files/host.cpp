@@ -41,9 +41,7 @@ awaitable<byte_buffer> host::commit(bytes_view command) {
       co_return std::move(done.result);
     }
     co_await sleep_for(in, retry_pause);  // a leader with a full disk refuses at once
-    if (done.effect() == raft::call_effect::not_applied) continue;
-    co_await catch_up(0);
-    co_return byte_buffer();
+    if (done.effect() != raft::call_effect::not_applied) co_return byte_buffer();
   }
 }
 

@@ -30,8 +30,8 @@ struct host {
   [[nodiscard]] index_t applied() const { return member->node().applied(); }
   /// Waits until this node has applied all that is committed, and `at_least`.
   awaitable<void> catch_up(index_t at_least);
-  /// Retries until this node has applied `command`. @return the machine's answer. It is empty if that is lost; this
-  /// node has then applied the command, or no node ever will.
+  /// Retries until this node has applied `command`. @return the machine's answer. It is empty if that is lost; the
+  /// command may then be applied still.
   awaitable<byte_buffer> commit(bytes_view command);
   /// Calls a method of protocol.hpp, without retries.
   awaitable<std::error_code> call(node_id to, std::uint32_t method, bytes_view arguments, byte_buffer& result);

@@ -39,6 +39,7 @@ awaitable<std::optional<std::vector<verdict>>> proposer::commit(change& made) {
   std::vector<std::size_t> added;
   const byte_buffer command = old ? to_command(old->record()) : to_command(with_private_folders(made, added));
   std::optional<std::vector<verdict>> verdicts = co_await commit_and_read_clock(command);
+  if (!verdicts) co_await fence(made.author);  // a read would not wait for a record that is not committed yet
   if (verdicts && old) verdicts = old->verdicts(*verdicts);
   for (; verdicts && !added.empty(); added.pop_back())
     verdicts->erase(verdicts->begin() + static_cast<std::ptrdiff_t>(added.back()));
