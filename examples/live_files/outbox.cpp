@@ -120,10 +120,19 @@ awaitable<void> outbox::send_large(finding found) {
   co_await send(std::move(one));
 }
 
+/// A folder that has replaced a file must be committed before the files in it.
+bool outbox::is_ahead_of_folder(const std::string& path) const {
+  for (std::string above = parent_of(path); !above.empty(); above = parent_of(above)) {
+    const known_item* const known = of_.known.find(above);
+    if (known && known->disk.kind != item_kind::folder) return true;
+  }
+  return false;
+}
+
 /// Reads the file, and brings its content to a majority. @return whether its edit is to be proposed now.
 awaitable<bool> outbox::prepare_large(finding& found) {
   const std::string& path = found.what.path;
-  const file_ptr file = of_.users.open(path);
+  const file_ptr file = is_ahead_of_folder(path) ? nullptr : of_.users.open(path);
   std::optional<file_digest> read;
   if (file) {
     found.disk = file->look();

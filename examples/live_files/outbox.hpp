@@ -22,6 +22,7 @@ class outbox {
   void settle(const finding& found, const std::optional<verdict>& is);
   bool move_to_copy(const finding& found, const std::string& copy);
   awaitable<void> send_large(finding found);
+  [[nodiscard]] bool is_ahead_of_folder(const std::string& path) const;
   awaitable<bool> prepare_large(finding& found);
 
   workspace& of_;
