@@ -123,14 +123,15 @@ awaitable<bool> is_unchanged(const folder& users, const std::string& path, const
   co_return read && read->hash == from.hash;
 }
 
-/// The state on which a user has made `disk`. In doubt it is the oldest, so that nothing is overwritten unseen.
-std::size_t base_of(const std::vector<seen::state>& all, const stamp& disk) {
+/// The state on which a user has made `disk`. In doubt it is the oldest, so that nothing is overwritten unseen. If the
+/// node may have taken that one away, it is none: another user may have put it back.
+std::optional<std::size_t> base_of(const std::vector<seen::state>& all, const stamp& disk) {
   for (const bool with_mode : {true, false}) {
     for (std::size_t i = all.size(); i-- != 0;) {
       if (has_inode_of(all[i].is, disk) && (!with_mode || all[i].is->disk.mode == disk.mode)) return i;
     }
   }
-  return 0;
+  return std::ranges::any_of(all, &seen::state::is_placed) ? std::nullopt : std::optional<std::size_t>(0);
 }
 
 bool has_bytes(const maybe_known& it) { return it && it->disk.kind == item_kind::file && it->disk.size != 0; }
@@ -159,8 +160,9 @@ awaitable<maybe_known> after_power_loss(const open_path& one, const folder& user
     co_return known_item{*disk, hash_of({}), 0};
   const auto is_not_older = [&](const auto& each) { return each.is && each.is->disk.changed_ns >= disk->changed_ns; };
   if (disk->kind != item_kind::folder && std::ranges::any_of(all, is_not_older)) co_return std::nullopt;
-  const std::size_t base = base_of(all, *disk);
-  maybe_known found = is_last(base) && is_unsent ? one.known : all[base].is;
+  const std::optional<std::size_t> base = base_of(all, *disk);
+  if (!base) co_return std::nullopt;
+  maybe_known found = is_last(*base) && is_unsent ? one.known : all[*base].is;
   co_return found;
 }
 
