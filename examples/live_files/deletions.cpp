@@ -2,6 +2,24 @@
 
 namespace lockstep::live_files {
 
+std::map<std::string, std::optional<item>> deleted_in(const deletion_run& run, const history& past) {
+  std::map<std::string, std::optional<item>> found;
+  std::map<std::string, item> folders;
+  std::map<std::string, bool> was_there;
+  for (const event& each : past.all()) {
+    if (each.index <= run.before) continue;
+    const bool is_older = was_there.try_emplace(each.path, each.before.has_value()).first->second;
+    if (each.before && each.before->kind == item_kind::folder) folders[each.path] = *each.before;
+    if (each.author != run.author || each.index > run.last || each.after || !each.before) continue;
+    if (is_older || !run.has_made(*each.before)) found[each.path] = each.before;
+  }
+  for (const auto& [path, was] : folders) {
+    const auto below = found.lower_bound(path + "/");
+    if (below != found.end() && is_within(below->first, path)) found.try_emplace(path, was);
+  }
+  return found;
+}
+
 void deletions::add(const event& next, const tree& now) {
   if (next.author == 0) {
     if (!next.before) std::erase_if(runs_, [&](const deletion_run& each) { return is_within(next.path, each.within); });
@@ -11,7 +29,7 @@ void deletions::add(const event& next, const tree& now) {
   if (next.after && next.after->kind != item_kind::folder) arrived_.insert(next.after->hash);
   if (next.after || !next.before || is_renamed(next, now)) return;
   deletion_run* const run = run_for(next);
-  if (!run || next.before->version > run->before) return;
+  if (!run || run->has_made(*next.before)) return;
   run->files += next.before->kind == item_kind::folder ? 0 : 1;
   while (!is_within(next.path, run->within)) run->within = parent_of(run->within);
   run->last = next.index;

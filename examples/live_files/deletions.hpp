@@ -9,13 +9,20 @@ namespace lockstep::live_files {
 struct deletion_run {
   node_id author = 0;
   std::uint64_t files = 0;
-  index_t before = 0;  ///< a restore to this index brings them back
+  index_t before = 0;  ///< the index before its first record
   std::string within;  ///< the deepest path that has them all
   index_t last = 0;
   std::uint64_t last_ns = 0;
 
   [[nodiscard]] bool is_mass() const noexcept { return files >= 20; }
+  /// @pre  `removed` was there during the run.
+  [[nodiscard]] bool has_made(const item& removed) const {
+    return removed.version > before && removed.author == author;
+  }
 };
+
+/// The items that a run has deleted, and the deleted folders above them, each as it was last.
+std::map<std::string, std::optional<item>> deleted_in(const deletion_run& run, const history& past);
 
 /// Thread safety: none.
 class deletions {

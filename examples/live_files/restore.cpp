@@ -20,10 +20,22 @@ std::string refusal_of(const workspace& of, const std::string& path, std::option
   return is_known ? "" : "neither the folder nor the history has '" + path + "'; paths are relative to the folder";
 }
 
+/// For the command that undoes a run of deletions, only what that has deleted. Others may have deleted more since.
+std::map<std::string, std::optional<item>> earlier_items(const machine& files, index_t at, const std::string& within,
+                                                         restored which) {
+  for (const deletion_run& each : files.deleted()) {
+    if (which != restored::only_deleted || each.before != at || !is_within(each.within, within)) continue;
+    auto all = deleted_in(each, files.past());
+    std::erase_if(all, [&](const auto& one) { return !is_within(one.first, within); });
+    return all;
+  }
+  return files.past().changed_since(at, within);
+}
+
 /// Returns the removals, children first, and then the other edits, parents first.
 std::deque<edit> edits_back_to(const machine& files, index_t at, const std::string& within, restored which) {
   std::deque<edit> all;
-  for (const auto& [path, was] : files.past().changed_since(at, within)) {
+  for (const auto& [path, was] : earlier_items(files, at, within, which)) {
     const item* const now = files.all().find(path);
     if (now ? which == restored::only_deleted || (was && was->looks_like(*now)) : !was) continue;
     edit& made = was ? all.emplace_back() : all.emplace_front();

@@ -17,6 +17,7 @@ class live_deletions : public testing::Test {
     ++at;
     item was = file("x");
     was.version = version;
+    was.author = 1;
     for (int i = 0; i < files && is_rename; ++i)
       all.add({at, time_ns, 1, "new/" + std::to_string(i), {}, was}, now.all);
     for (int i = 0; i < files; ++i) all.add({at, time_ns, 1, folder + "/" + std::to_string(i), was, {}}, now.all);
@@ -54,6 +55,34 @@ TEST_F(live_deletions, renamed_and_temporary_files_do_not_count) {
   EXPECT_EQ(told(), "");
   for (int i = 0; i < 100; ++i) remove("locks", 1, false, at);
   EXPECT_EQ(told(), "1 in locks/0 after 12; ");
+}
+
+TEST_F(live_deletions, what_others_write_meanwhile_counts_and_comes_back_as_it_was_last) {
+  history past;
+  const auto record = [&](node_id author, const std::string& path, const std::optional<item>& is) {
+    const item* const was = now.all.find(path);
+    (void)now.apply(author, {path, was ? was->version : 0, is, content_way::inside, ""});
+    for (const difference& each : now.changed) {
+      const event made{now.last, time_ns, author, each.path, each.before, each.after};
+      all.add(made, now.all);
+      past.add(made);
+    }
+  };
+  for (const char* const path : {"first", "edited", "other"}) record(1, path, file("old"));
+  record(1, "first", std::nullopt);
+  record(2, "edited", file("newer"));
+  record(2, "private", directory(0700));
+  record(2, "private/fresh", file("fresh"));
+  record(1, "lock", file(""));
+  for (const char* const path : {"edited", "private/fresh", "lock"}) record(1, path, std::nullopt);
+  for (const char* const path : {"other", "private"}) record(2, path, std::nullopt);
+  EXPECT_EQ(all.runs().front().files, 3U);
+  const auto found = deleted_in(all.runs().front(), past);
+  ASSERT_EQ(found.size(), 4U);
+  EXPECT_TRUE(found.at("first")->looks_like(file("old")));
+  EXPECT_TRUE(found.at("edited")->looks_like(file("newer")));
+  EXPECT_TRUE(found.at("private")->looks_like(directory(0700)));
+  EXPECT_TRUE(found.at("private/fresh")->looks_like(file("fresh")));
 }
 
 TEST(live_deletion_brake, the_pause_grows_with_the_files_and_their_size_and_has_two_limits) {

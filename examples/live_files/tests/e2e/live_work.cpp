@@ -122,6 +122,17 @@ TEST_F(live_work, a_mass_deletion_goes_on_and_the_command_that_is_shown_undoes_i
   EXPECT_THAT(ctl({"status"}).out, testing::Not(testing::HasSubstr("has deleted")));
 }
 
+TEST_F(live_work, the_command_that_undoes_a_deletion_leaves_later_deletions_and_renames) {
+  settle(make_files("node1/a", 25) + make_files("node1/b", 25) + "echo y >node1/y");
+  settle("mkdir away; mv node1/a node1/b away");
+  settle("rm node2/x; mv node2/y node2/z");
+  const std::string told = ctl_of(2, {"status"}).out;
+  const std::size_t command = told.find("live_ctl restore");
+  ASSERT_NE(command, std::string::npos) << told;
+  settle(test::bin_directory() + "/" + told.substr(command));
+  EXPECT_EQ(shell("ls node3; diff -r away/a node3/a; diff -r away/b node3/b"), "a\nb\nz\n");
+}
+
 TEST_F(live_work, a_node_whose_folder_is_gone_says_what_it_has_deleted_before) {
   shell("rm node1/x");
   ASSERT_TRUE(comes_true([&] { return !exists("node2/x"); }));
