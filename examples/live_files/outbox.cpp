@@ -58,10 +58,11 @@ std::map<std::string, std::uint32_t> outbox::modes_above(const std::vector<findi
   for (const std::string& path : paths) {
     try {
       const stamp is = of_.users.look(path).value_or(stamp());
-      if (is.kind != item_kind::folder || is.mode == default_folder_mode) continue;
+      const std::uint32_t mode = of_.replicated_mode(path, is);
+      if (is.kind != item_kind::folder || mode == default_folder_mode) continue;
       bytes += path.size();
       if (bytes > most_record_bytes) break;
-      modes.emplace(path, is.mode);
+      modes.emplace(path, mode);
     } catch (const std::system_error&) {
       // The scanner reports this path.
     }

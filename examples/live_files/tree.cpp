@@ -203,9 +203,13 @@ std::string tree::make_parents(std::string path, const context& by) {
   for (std::size_t slash = path.find('/'); slash != std::string::npos; slash = path.find('/', slash + 1)) {
     std::string parent = path.substr(0, slash);
     const item* const now = find(parent);
-    if (now && now->kind == item_kind::folder) continue;
     const auto named = by.of.folder_modes.find(parent);
     folder.mode = named == by.of.folder_modes.end() ? default_folder_mode : named->second;
+    if (now && now->kind == item_kind::folder) {
+      const bool is_opened = named != by.of.folder_modes.end() && now->author != by.of.author && is_wider(*now, folder);
+      if (is_opened && std::ranges::count(by.widened, parent) == 0) by.widened.push_back(parent);
+      continue;
+    }
     if (now) {
       parent = copy_beside(parent, folder, by);
       path = parent + path.substr(slash);

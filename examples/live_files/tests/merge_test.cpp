@@ -47,6 +47,15 @@ TEST(live_merge, a_folder_keeps_only_the_rights_that_both_give) {
   EXPECT_EQ(after(directory(), directory(0700), directory(01777)).all.find("a")->mode, 01700U);
 }
 
+TEST(live_merge, a_save_into_a_folder_that_another_node_has_opened_is_named) {
+  shared_tree of;
+  (void)of.create(1, "d", directory(0750));
+  for (const std::uint32_t mode : {0750U, 0700U}) {
+    (void)of.apply({2, {{"d/" + std::to_string(mode), 0, file("secret"), content_way::inside, ""}}, {{"d", mode}}});
+    EXPECT_EQ(of.widened.size(), mode == 0700 ? 1U : 0U);
+  }
+}
+
 TEST(live_merge, a_conflict_copy_has_no_right_that_either_side_has_taken_away) {
   for (const shared_tree& of : {after(file("old"), file("one", 2, 0600), file("other", 3)),
                                 after(file("old"), file("one", 2), file("other", 3, 0600))}) {
