@@ -104,7 +104,8 @@ awaitable<void> inbox::place_some() {
   if (of_.options.syncs) storing.spawn(sync(ready, trouble));
   storing.spawn(of_.journal.store());
   co_await storing.join_passing_cancellation();
-  if (storing.cancelled()) throw std::system_error(asio::error::operation_aborted);  // neither may be on the disk
+  // After a cancellation, the files or their notes may not be on the disk.
+  if (storing.cancelled()) throw std::system_error(asio::error::operation_aborted);
 
   std::vector<std::pair<const ready_item*, leftover>> unplaced;
   for (const ready_item& each : ready) {

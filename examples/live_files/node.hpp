@@ -71,6 +71,7 @@ class node {
   std::string not_ready();
 
   real::env& env_;
+  const time_point started_ = env_.now();
   const node_options options_;
   const std::shared_ptr<spdlog::logger> log_;
   asio::thread_pool syncing_{6};

@@ -47,13 +47,13 @@ std::string node::notice() {
   std::vector<std::string> all;
   if (watcher_.is_incomplete()) all.emplace_back(watcher::too_few_watches);
   if (!self_.space().known.is_written()) all.emplace_back("the journal has no room: edits from and to this node wait");
-  if (const std::set<node_id>& older = self_.versions().older(); !older.empty()) {
+  for (const node_id older : self_.versions().older()) {
     all.push_back(
         fmt::format(fmt::runtime(self_.space().files.has_new_records()
-                                     ? "node {} is of an older version, and cannot follow: upgrade it, and "
-                                       "give it a new --state"
+                                     ? "node {} is of an older version, and cannot follow: upgrade it, move its folder "
+                                       "away, and give it a new --state"
                                      : "the group writes older records until node {} is upgraded and reached"),
-                    fmt::join(older, ", ")));
+                    older));
   }
   return fmt::format("{}", fmt::join(all, "; "));
 }
@@ -69,7 +69,7 @@ std::string node::fault() {
                      " is gone: nothing is deleted elsewhere for that; start this node again when it is back";
   const std::vector<deletion_run>& runs = self_.space().files.deleted();
   const auto own = std::find_if(runs.rbegin(), runs.rend(), [this](auto& each) { return each.author == options_.id; });
-  if (own != runs.rend() && is_recent(*own, env_.wall_now(), 1h))
+  if (own != runs.rend() && is_recent(*own, env_.wall_now(), std::min<duration>(1h, env_.now() - started_)))
     text += ". Deletions from before it was gone are sent already: " + describe(*own);
   return text;
 }
