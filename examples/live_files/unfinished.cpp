@@ -123,15 +123,16 @@ awaitable<bool> is_unchanged(const folder& users, const std::string& path, const
   co_return read && read->hash == from.hash;
 }
 
-/// The state on which a user has made `disk`. In doubt it is the oldest, so that nothing is overwritten unseen. If the
-/// node may have taken that one away, it is none: another user may have put it back.
+/// The state on which a user has made `disk`. In doubt it is the oldest, so that nothing is overwritten unseen. If that
+/// one may have left the folder, it is none: the group may have it still, or again.
 std::optional<std::size_t> base_of(const std::vector<seen::state>& all, const stamp& disk) {
   for (const bool with_mode : {true, false}) {
     for (std::size_t i = all.size(); i-- != 0;) {
       if (has_inode_of(all[i].is, disk) && (!with_mode || all[i].is->disk.mode == disk.mode)) return i;
     }
   }
-  return std::ranges::any_of(all, &seen::state::is_placed) ? std::nullopt : std::optional<std::size_t>(0);
+  const auto ends_oldest = [](const seen::state& each) { return each.is_placed || !each.is; };
+  return std::ranges::any_of(all, ends_oldest) ? std::nullopt : std::optional<std::size_t>(0);
 }
 
 bool has_bytes(const maybe_known& it) { return it && it->disk.kind == item_kind::file && it->disk.size != 0; }
