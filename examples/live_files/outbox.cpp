@@ -57,7 +57,10 @@ std::map<std::string, std::uint32_t> outbox::modes_above(const std::vector<findi
   std::size_t bytes = 0;
   for (const std::string& path : paths) {
     try {
-      const stamp is = of_.users.look(path).value_or(stamp());
+      // A user may have removed it since the edit was found.
+      const known_item* const known = of_.known.find(path);
+      stamp is = of_.users.look(path).value_or(stamp());
+      if (is.kind != item_kind::folder && known) is = known->disk;
       const std::uint32_t mode = of_.replicated_mode(path, is);
       if (is.kind != item_kind::folder || mode == default_folder_mode) continue;
       bytes += path.size();
