@@ -103,6 +103,7 @@ class checker {
     std::map<std::string, content_hash> now;
     for (const event& each : files.past().all()) {
       const content_hash text = now[each.path] = each.after.value_or(item()).hash;
+      if (is_old(each)) continue;  // new permissions or a new time may win a conflict
       const std::string original = original_of(each.path);
       const std::size_t name = original.rfind('/') + 1;
       const std::string copy = original.substr(0, name) + conflict_name(original.substr(name), each.author, each.index);
@@ -118,11 +119,13 @@ class checker {
     bool repairs = false;
   };
 
+  [[nodiscard]] bool is_old(const event& one) const { return one.index <= old_up_to_.value_or(one.index); }
+
   /// No user opens a folder to others. The old records may, and users then rename it.
   void check_folders_rights(const machine& files) const {
     const auto is_open = [](const item& is) { return is.kind == item_kind::folder && (is.mode & 0007U) != 0; };
     for (const event& each : files.past().all()) {
-      if (each.after && is_open(*each.after) && each.index <= old_up_to_.value_or(each.index)) return;
+      if (each.after && is_open(*each.after) && is_old(each)) return;
     }
     for (const auto& [path, is] : files.all().all())
       run_.require(!is_open(is), path + " has rights that no user gave it");
