@@ -98,8 +98,7 @@ bool outbox::move_to_copy(const finding& found, const std::string& copy) try {
   if (agreed->kind != item_kind::file || !of_.users.has_writer(path)) return false;
   if (!of_.users.look(path).value_or(stamp()).is_same_inode(*found.disk)) return false;
   const known_item* const placed = of_.known.find(copy);
-  if (placed && (placed->hash != agreed->hash || !of_.users.look(copy).value_or(stamp()).is_same_file(placed->disk)))
-    return false;
+  if (placed && (placed->hash != agreed->hash || of_.users.look(copy) != placed->disk)) return false;
   if (of_.users.move(path, of_.users, copy, placed ? move_mode::exchange : move_mode::no_replace)) return false;
   of_.known.swap_with_copy(path, placed, copy, found.as_known(of_.files.all().version_of(copy, *found.what.is)));
   of_.look_at(copy, hint::written);
