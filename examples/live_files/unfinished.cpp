@@ -123,16 +123,18 @@ awaitable<bool> is_unchanged(const folder& users, const std::string& path, const
   co_return read && read->hash == from.hash;
 }
 
-/// The state on which a user has made `disk`. In doubt it is the oldest, so that nothing is overwritten unseen. If that
-/// one may have left the folder, it is none: the group may have it still, or again.
-std::optional<std::size_t> base_of(const std::vector<seen::state>& all, const stamp& disk) {
+/// The state on which a user has made `disk`. It is none if the path has had another item since, or may have: the group
+/// may have the earlier one still or again, and it must not be overwritten unseen.
+std::optional<std::size_t> base_of(const open_path& one, const std::vector<seen::state>& all, const stamp& disk) {
+  const std::size_t settled = all.size() - (one.note ? 1 : 0);
   for (const bool with_mode : {true, false}) {
     for (std::size_t i = all.size(); i-- != 0;) {
-      if (has_inode_of(all[i].is, disk) && (!with_mode || all[i].is->disk.mode == disk.mode)) return i;
+      const bool is_in_place = has_inode_of(all[i].is, disk);
+      if (is_in_place && (!with_mode || all[i].is->disk.mode == disk.mode)) return i;
+      if (!is_in_place && i < settled) break;
     }
   }
-  const auto ends_oldest = [](const seen::state& each) { return each.is_placed || !each.is; };
-  return std::ranges::any_of(all, ends_oldest) ? std::nullopt : std::optional<std::size_t>(0);
+  return settled == 1 && !all.back().is_placed ? std::optional<std::size_t>(0) : std::nullopt;
 }
 
 bool has_bytes(const maybe_known& it) { return it && it->disk.kind == item_kind::file && it->disk.size != 0; }
@@ -161,7 +163,7 @@ awaitable<maybe_known> after_power_loss(const open_path& one, const folder& user
     co_return known_item{*disk, hash_of({}), 0};
   const auto is_not_older = [&](const auto& each) { return each.is && each.is->disk.changed_ns >= disk->changed_ns; };
   if (disk->kind != item_kind::folder && std::ranges::any_of(all, is_not_older)) co_return std::nullopt;
-  const std::optional<std::size_t> base = base_of(all, *disk);
+  const std::optional<std::size_t> base = base_of(one, all, *disk);
   if (!base) co_return std::nullopt;
   maybe_known found = is_last(*base) && is_unsent ? one.known : all[*base].is;
   co_return found;

@@ -49,7 +49,7 @@ struct ledger {
   std::set<std::pair<content_hash, std::string>> given_up_at;
   std::map<content_hash, content_hash> successor_of;  ///< a text, and the last one that its user gave up at that path
   std::set<content_hash> moved;                       ///< a user has renamed it, or written it again
-  std::set<content_hash> in_doubt;  ///< saved or given up in a folder whose node then lost track of that
+  std::set<content_hash> in_doubt;                    ///< handled in a folder whose node then lost track of that
 };
 
 }  // namespace lockstep::live_files

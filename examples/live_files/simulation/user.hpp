@@ -242,6 +242,7 @@ class user {
     if (random_.chance(0.7)) as.mode ^= 0040;
     if (random_.chance(0.5)) as.modified_ns = disk_.now_ns();
     folder_.set_attributes(path, as);
+    if (const file_ptr file = folder_.open(path)) handled_.insert(hash_at_once(*file));
   }
 
   memory_disk& disk_;
@@ -249,7 +250,7 @@ class user {
   ledger& ledger_;
   sim::random_stream random_;
   std::map<std::string, content_hash> last_given_up_;
-  std::set<content_hash> handled_;  // saved or given up
+  std::set<content_hash> handled_;  // saved, changed or given up
   file_ptr open_;
   std::optional<std::pair<std::string, content_hash>> moved_out_;
   std::set<content_hash> returned_;
