@@ -150,6 +150,7 @@ TEST_F(shipping_rules, a_member_with_a_shorter_list_counts_by_the_log) {
   start(3);
   world.run_for(1s);
   EXPECT_EQ(promote(2), "");
+  EXPECT_TRUE(world.run_until([&] { return at(2)->member->not_ready().empty(); }, 1min));
   EXPECT_EQ(applied_at(2), 5U);
 }
 

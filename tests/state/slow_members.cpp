@@ -97,7 +97,7 @@ struct slow_shipping : replicated<by_shipping> {
     }
     EXPECT_GE(acknowledged.size() - before, 108U);
     world.run_for(2100ms);
-    EXPECT_EQ(acknowledged.size() + refused.size(), commands) << "some outcomes are unknown";
+    EXPECT_LE(commands - acknowledged.size() - refused.size(), most_unknown) << "too many outcomes are unknown";
     EXPECT_LT(world.net().bytes_sent(machine(2), machine(1)) - forwarded,
               (acknowledged.size() - before) * (padding + 500) * 11 / 10);
     longest_call = 0s;
@@ -111,10 +111,13 @@ struct slow_shipping : replicated<by_shipping> {
     expect_useful_work(1, 200);
     expect_all_kept();
   }
+
+  std::size_t most_unknown = 0;
 };
 
 TEST_F(slow_shipping, refuses_what_its_links_cannot_carry) {
   padding = 6000;
+  most_unknown = 32;  // 2 % of the calls, as docs/load.md says of such a link
   set_links(125'000, 20ms);
   start_all();
   expect_useful_work();
