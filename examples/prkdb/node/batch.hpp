@@ -3,6 +3,8 @@
 
 #include "prkdb/node/node.hpp"
 
+#include <lockstep/flow/admission_window.hpp>
+
 namespace lockstep::prkdb {
 
 /// See replicator::commit_many(). Records that are taken and get no answer have an unknown outcome.
