@@ -145,7 +145,13 @@ void scanner::examine_listed(const std::string& path, batch& into) {
 }
 
 void scanner::examine(const std::string& path, const due_path& why, batch& into) try {
-  if (std::optional<finding> found = compare(path, why)) collect(std::move(*found), into);
+  std::optional<finding> found = compare(path, why);
+  if (!found) return;
+  // Otherwise the tree would make the folder, and this node would take it for another's.
+  const std::string above = parent_of(path);
+  if (!above.empty() && !of_.known.find(above) && !of_.busy.contains(above))
+    examine(above, due_path{.at = of_.on.now()}, into);
+  collect(std::move(*found), into);
 } catch (const std::system_error& error) {
   skip(path, error.code());
 }
