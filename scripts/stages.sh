@@ -139,7 +139,7 @@ stage_mutants() {
   for bug in $bugs; do
     printf '%s: ' "$bug"
     # The real program passes these seeds.
-    { LOCKSTEP_MUTANT=$bug $bin/simulated_files_mutant 1000 || true; } | grep '^seed [0-9]* failed'
+    { LOCKSTEP_MUTANT=$bug $bin/simulated_files_mutant 2200 || true; } | grep '^seed [0-9]* failed'
   done
 }
 
