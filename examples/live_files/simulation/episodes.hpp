@@ -119,7 +119,7 @@ class episodes {
     run_.require(now->mode == (first.mode || second.mode ? allowed : before.mode), path + " has other permissions");
     for (const deed* const each : {&first, &second})
       run_.require(is_told || !each->edits || !is_wider(*now, each->left),
-                   path + " has wider rights, and no log says so");
+                   path + " has wider rights, and the first node's log does not name it");
     run_.require(now->modified_ns == std::max(first.left.modified_ns, second.left.modified_ns),
                  path + " has another time");
   }
@@ -229,7 +229,7 @@ class episodes {
       const deletion_run told = runs.empty() ? deletion_run() : runs.back();
       run_.require(told.files == count && told.within == "many" && told.author == at.id,
                    each->computer->name + " does not tell of the deletion");
-      const auto undone = nodes_.files().past().changed_since(told.before, "many");
+      const auto undone = deleted_in(told, nodes_.files().past());
       run_.require(undone.size() == count + 2, "a restore would not bring all files back");
     }
   }

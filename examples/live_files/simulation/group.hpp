@@ -9,13 +9,20 @@
 
 namespace lockstep::live_files {
 
+/// A folder or an open file that a node has renamed.
+struct nodes_rename {
+  std::string path;
+  stamp item;
+  std::uint64_t incarnation = 0;
+};
+
 struct workplace : site {
   std::optional<user> editor;
   std::deque<worker> workers;
   bool is_user_acting = false;
   bool has_new_records = false;
-  bool is_set_back = false;                              ///< until its node has compared the folder
-  std::optional<std::pair<std::string, stamp>> renamed;  ///< by its node, which has been busy or off since
+  bool is_set_back = false;             ///< until its node has compared the folder
+  std::optional<nodes_rename> renamed;  ///< the same, or until that incarnation has stopped cleanly
   duration full_until{0};
   std::set<std::string> told_as_wider;  ///< the paths that its log has named
 };
@@ -46,6 +53,9 @@ class group {
     at.disk.is_full = [this, &at] { return now() < at.full_until; };
     at.disk.on_event = std::bind_front(&group::hear, this, std::ref(at));
     at.on_open = std::bind_front(&group::watch_node, this, std::ref(at));
+    at.on_closed = [&at] {
+      if (at.renamed && at.renamed->incarnation == at.computer->lives()) at.renamed.reset();
+    };
     at.computer = &run_.add(name, [&at](sim::env& env) { return take_part(env, at); });
     return at;
   }
@@ -60,14 +70,14 @@ class group {
 
   /// Lets a user work. @param work  returns a line for the timeline.
   void act(workplace& at, const std::function<std::string()>& work) {
-    if (has_compared(at)) at.is_set_back = false;
-    if (has_compared(at)) at.renamed.reset();
+    if (has_compared(at)) {
+      at.is_set_back = false;
+      at.renamed.reset();
+    }
     const bool was_acting = std::exchange(at.is_user_acting, true);
     note(at, work());
     at.is_user_acting = was_acting;
-    const bool has_lost_renamed =
-        at.renamed && !at.disk.users().look(at.renamed->first).value_or(stamp()).is_same_inode(at.renamed->second);
-    if (at.is_set_back || has_lost_renamed) at.editor->doubt_work();
+    if (at.is_set_back || has_lost_renamed(at)) at.editor->doubt_work();
     // With the old records, a new time wins against a deletion.
     at.has_new_records |= at.running && at.running->space().files.has_new_records();
     if (at.has_new_records && at.running) check.on_new_records(at.running->space().on.applied());
@@ -173,6 +183,12 @@ class group {
     return at.running && at.running->to_send() == 0 && !at.disk.state().look("stage/restored");
   }
 
+  /// The node was killed after a rename, and a user has removed or replaced that item.
+  static bool has_lost_renamed(const workplace& at) {
+    return at.renamed && at.renamed->incarnation != at.computer->lives() &&
+           !at.disk.users().look(at.renamed->path).value_or(stamp()).is_same_inode(at.renamed->item);
+  }
+
   awaitable<void> ask_for(replica& at, raft::change wanted) {
     const raft::group_answer done = co_await at.member().change(wanted, std::chrono::seconds(2));
     if (done.ok()) has_changed_ = wanted;
@@ -180,6 +196,7 @@ class group {
 
   void watch_node(workplace& at, replica& node) {
     node.space().on_widened = [&at](const std::string& path) { at.told_as_wider.insert(path); };
+    if (has_lost_renamed(at)) at.editor->doubt_work();
     seen& known = node.space().known;
     if (!known.all().empty() || !known.notes().empty()) {
       if (at.disk.users().list("").empty()) note_setback(at);  // it takes that for a replaced folder
@@ -206,7 +223,7 @@ class group {
     if ((mask & IN_MOVED_FROM) != 0) last_taken_ = path;
     if ((mask & IN_MOVED_TO) != 0 && is_renamed(at, path)) {
       check.on_nodes_rename(at.id, last_taken_, path);
-      at.renamed = {path, at.disk.users().look(path).value()};
+      at.renamed = {path, at.disk.users().look(path).value(), at.computer->lives()};
     }
     on_nodes_change(at, path);
   }

@@ -23,6 +23,7 @@ struct site {
   bool is_upgraded = true;         ///< from its next start on
   /// Called when the replica has opened, and before it runs.
   std::function<void(replica&)> on_open = [](replica&) {};
+  std::function<void()> on_closed = [] {};
 
   // Set while the program runs.
   replica* running = nullptr;
@@ -63,6 +64,7 @@ inline awaitable<void> take_part(sim::env& env, site& at) {
   co_await failure.of(running.join_passing_cancellation());
   at.running = nullptr;
   co_await failure.of(self.close());  // a log that is still open must not be destroyed
+  at.on_closed();
   co_await failure.of(server.close());
   failure.rethrow();
 }
