@@ -123,6 +123,16 @@ foreach(block IN LISTS blocks)
   lockstep_join_files(${block}_tests_objects rest ${sources})
 endforeach()
 
+if(TARGET log_tests)
+  foreach(shard IN ITEMS 0 1)
+    add_test(NAME log_tests.with_direct_writes_${shard} COMMAND log_tests --gtest_brief=1)
+    set_tests_properties(
+      log_tests.with_direct_writes_${shard}
+      PROPERTIES LABELS unit.log TIMEOUT 1200 COST 20
+                 ENVIRONMENT "LOCKSTEP_DIRECT_WRITES=1;GTEST_TOTAL_SHARDS=2;GTEST_SHARD_INDEX=${shard}")
+  endforeach()
+endif()
+
 if(NOT LOCKSTEP_SANITIZE)  # a sanitizer brings its own allocator
   lockstep_find_tests(sources allocation)
   lockstep_add_tests(lockstep_allocation_tests unit allocation SOURCES ${sources} LIBRARIES lockstep_compiled)

@@ -1,6 +1,9 @@
-// Power losses of a real file system: a copy of a loop device's image has only what has reached the disk.
+// Power losses and stalls of a real file system. A copy of a loop device's image has only what has reached the disk,
+// and the device stalls while the file system of its image is frozen.
+#include "lockstep/env/sleep.hpp"
 #include "lockstep/log/journal.hpp"
 
+#include "process.hpp"
 #include "run.hpp"
 #include "temporary_directory.hpp"
 
@@ -9,10 +12,12 @@
 
 #ifdef __linux__
 #include <sched.h>
+#include <sys/ioctl.h>
 #include <sys/mount.h>
 
 #include <cstdlib>
 #include <fstream>
+#include <future>
 #include <iterator>
 #include <thread>
 
@@ -94,6 +99,98 @@ TEST_F(loop_device, damage_to_the_last_record_of_a_journal_is_corruption_soon_af
     damage("after/host/journal", "value20.");
     EXPECT_THAT([&] { run(io, journal::open(env, directory.file("after/host"))); },
                 testing::ThrowsMessage<system_error>(testing::HasSubstr("the watermark says that 20 was durable")));
+  });
+}
+
+/// Freezes a file system. A thread thaws it after a while, so that a test which blocks fails instead of hanging.
+class frozen {
+ public:
+  explicit frozen(const std::string& mounted_at) : root_(::open(mounted_at.c_str(), O_RDONLY | O_CLOEXEC)) {
+    EXPECT_EQ(::ioctl(root_.get(), _IOWR('X', 119, int), 0), 0);  // FIFREEZE
+    thawing_ = std::jthread([this, asked = thaw_.get_future()] {
+      EXPECT_EQ(asked.wait_for(patience), std::future_status::ready) << "the test's thread is blocked";
+      EXPECT_EQ(::ioctl(root_.get(), _IOWR('X', 120, int), 0), 0);  // FITHAW
+    });
+  }
+  frozen(const frozen&) = delete;
+  ~frozen() { thaw_.set_value(); }
+
+ private:
+  real::detail::descriptor root_;
+  std::promise<void> thaw_;
+  std::jthread thawing_;
+};
+
+/// A log with four busy writers on inner/, whose image is on disk/. The parameter: it writes directly.
+class each_way_of_writing : public loop_device, public testing::WithParamInterface<bool> {
+ protected:
+  template <class Body>
+  void with_busy_log(Body body) {
+    if (GetParam() && lockstep::detail::os::is_portable) GTEST_SKIP() << "only Linux writes directly";
+    on_mounted_disk([&](asio::io_context& io, real::env& env) {
+      const std::string block_bytes = GetParam() ? "4096" : "1024";
+      ASSERT_TRUE(
+          sh("mkfs.ext4 -b " + block_bytes + " disk/image 120M && mkdir inner && mount -o loop disk/image inner"));
+      const auto log = run(io, append_log::open_or_throw(env, directory.file("inner/log")));
+      EXPECT_EQ(log->writes_directly(), GetParam());
+      std::vector<started<void>> writers;
+      while (writers.size() < 4) writers.push_back(start(io, keep_writing(*log)));
+      write_some(io, *log);
+      body(io, env, *log);
+      write_some(io, *log);
+      run(io, log->close());
+      EXPECT_TRUE(run_until(io, [&] { return std::ranges::all_of(writers, &started<void>::done); }));
+    });
+  }
+
+  static awaitable<void> keep_writing(append_log& log) {
+    for (;;) co_await log.durable(log.append(1, as_bytes("r" + std::to_string(log.last().index + 1))).index);
+  }
+  static void write_some(asio::io_context& io, const append_log& log) {
+    const index_t until = log.acked().index + 50;
+    ASSERT_TRUE(run_until(io, [&] { return log.acked().index >= until; }));
+  }
+  /// Timers keep expiring for longer than the log's own, while it acknowledges at most its last write.
+  static void expect_only_the_log_to_wait(asio::io_context& io, real::env& env, const append_log& log) {
+    const index_t staged = log.last().index;
+    for (int beats = 0; beats < 15; ++beats) run(io, sleep_for(env, std::chrono::milliseconds(100)));
+    EXPECT_LE(log.acked().index, staged);
+  }
+};
+INSTANTIATE_TEST_SUITE_P(loop_device, each_way_of_writing, testing::Bool(),
+                         [](const auto& way) { return way.param ? "direct" : "buffered"; });
+
+TEST_P(each_way_of_writing, a_frozen_file_system_stops_no_timer) {
+  with_busy_log([this](asio::io_context& io, real::env& env, append_log& log) {
+    const frozen file_system(directory.file("inner"));
+    expect_only_the_log_to_wait(io, env, log);
+  });
+}
+
+TEST_P(each_way_of_writing, a_stalled_device_stops_no_timer_and_no_append) {
+  with_busy_log([this](asio::io_context& io, real::env& env, append_log& log) {
+    const frozen device(directory.file("disk"));
+    expect_only_the_log_to_wait(io, env, log);
+    for (int i = 0; i < 10; ++i) log.append(1, as_bytes(std::string(1 << 20, 'x')));  // beyond the reserved space
+  });
+}
+
+TEST_P(each_way_of_writing, a_power_loss_during_a_write_keeps_every_acknowledged_record) {
+  with_busy_log([this](asio::io_context& io, real::env& env, append_log& log) {
+    for (int round = 0; round < 3; ++round) {
+      write_some(io, log);
+      index_t acked = 0;
+      {
+        const frozen device(directory.file("disk"));
+        acked = log.acked().index;
+        ASSERT_TRUE(sh("cp disk/image copy && mount -o loop copy after"));
+      }
+      const auto found = run(io, append_log::open_or_throw(env, directory.file("after/log")));
+      EXPECT_GE(found->last().index, acked);
+      EXPECT_TRUE(contents(*found) == numbered(1, found->last().index));
+      run(io, found->close());
+      ASSERT_TRUE(sh("umount --lazy after && rm copy"));
+    }
   });
 }
 

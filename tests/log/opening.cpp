@@ -88,7 +88,8 @@ TEST(append_log_open, truncates_and_reports_a_torn_tail) {
   {
     log_process process(disk);
     process.opened().write_up_to(3);
-    disk.crash_at(0, 50);  // in the next write: one record and a quarter
+    const std::uint64_t rewritten = process.log->writes_directly() ? 3 * 40 : 0;
+    disk.crash_at(0, rewritten + 50);  // in the next write: one record and a quarter
     process.append_up_to(6);
     EXPECT_THROW(process.durable(), system_error);
   }

@@ -39,7 +39,7 @@ inline log_options small_options(sync_policy policy = sync_policy::always, sync_
   options.max_payload_bytes = 4 << 10;
   options.chunk_bytes = 200;
   options.hot_tail_bytes = 400;
-  options.reserve_bytes = 2 << 10;
+  options.reserve_bytes = tests_direct_writes() ? options.segment_bytes : 2 << 10;
   options.prewrite_bytes = 1 << 10;
   return options;
 }

@@ -75,10 +75,10 @@ TEST(append_log_zeros, are_written_ahead_only_while_writes_are_small) {
     }
     return std::filesystem::file_size(directory / "log/00000000000000000001.seg") - process.log->size_bytes();
   };
-  EXPECT_GT(bytes_ahead_after(100, 1), 0U);
-  EXPECT_EQ(bytes_ahead_after(200'000, 8), 0U);
-  EXPECT_EQ(bytes_ahead_after(100, 1), 0U);
-  EXPECT_GT(bytes_ahead_after(100, 20), 0U);
+  EXPECT_GT(bytes_ahead_after(100, 1), direct_page_bytes);
+  EXPECT_LT(bytes_ahead_after(200'000, 8), direct_page_bytes);
+  EXPECT_LT(bytes_ahead_after(100, 1), direct_page_bytes);
+  EXPECT_GT(bytes_ahead_after(100, 60), direct_page_bytes);
   process.close();
 }
 

@@ -69,10 +69,12 @@ TEST_F(timed_watermark, costs_a_busy_log_one_sync_a_second) {
 
 TEST_F(timed_watermark, is_synced_later_if_the_disk_is_full_or_refuses_the_write) {
   for (const op_kind kind : {op_kind::pwrite, op_kind::datasync}) {
+    machine.storage.inject(
+        {.kinds = {kind}, .path_contains = "watermark", .error = disk_error(ENOSPC), .how_often = times::from_then_on});
     write();
-    fail_next(kind, ENOSPC);
     world.run_for(1010ms);
     EXPECT_NE(stored(), log->last());
+    machine.storage.clear_faults();
     world.run_for(1010ms);
     EXPECT_EQ(stored(), log->last());
     EXPECT_FALSE(log->failure());

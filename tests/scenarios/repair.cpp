@@ -19,7 +19,7 @@ void until(sim::simulation& run, const std::string& what, const std::function<bo
 log_options small_and_cold() {
   log_options log;
   log.segment_bytes = 32 << 10;
-  log.reserve_bytes = 16 << 10;
+  log.reserve_bytes = log.segment_bytes;  // allows direct writes
   log.prewrite_bytes = 0;
   log.chunk_bytes = 1 << 10;
   log.hot_tail_bytes = 0;

@@ -18,6 +18,7 @@
 #include LOCKSTEP_ASIO(asio/executor_work_guard.hpp)
 #include LOCKSTEP_ASIO(asio/prefer.hpp)
 
+#include <cstdlib>
 #include <memory>
 #include <optional>
 #include <span>
@@ -27,6 +28,9 @@
 #include <vector>
 
 namespace lockstep::test {
+
+/// The log's tests run a second time with LOCKSTEP_DIRECT_WRITES set, on disks and with options that allow those.
+inline bool tests_direct_writes() { return std::getenv("LOCKSTEP_DIRECT_WRITES") != nullptr; }
 
 namespace detail {
 
@@ -124,6 +128,7 @@ class faulty_env {
         disk_(sim::detail::disk_access::state_of(disk)),
         pid_(++disk_->last_pid) {
     disk.keep_history(true);
+    if (tests_direct_writes()) disk.allow_direct_writes(true);
   }
   faulty_env(const faulty_env&) = delete;
   faulty_env& operator=(const faulty_env&) = delete;
@@ -219,14 +224,14 @@ class faulty_env::file {
                             });
   }
   awaitable<error_code> pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> from, sync_on where) {
-    return detail::run_sync(
-        disk_, executor_, owner_, where,
-        [disk = disk_, file = file_, path = path_, offset, from, writable = writable_](disk_state::sync& sync) {
-          const error_code ec = disk->pwrite(*file->node, path, offset, from, writable);
-          if (!ec) sync = disk->begin_datasync(file->node, path);
-          return ec;
-        });
+    return detail::run_sync(disk_, executor_, owner_, where,
+                            [disk = disk_, file = file_, path = path_, offset, from, writable = writable_,
+                             may_be_direct = may_be_direct_](disk_state::sync& sync) {
+                              return disk->begin_write_and_sync(file->node, path, offset, from, writable, may_be_direct,
+                                                                sync);
+                            });
   }
+  bool allow_direct_writes() noexcept { return may_be_direct_ = disk_->takes_direct_writes; }
   void truncate(std::uint64_t length, error_code& ec) { disk_->truncate(*file_->node, path_, length, ec, writable_); }
   void allocate(std::uint64_t offset, std::uint64_t length, error_code& ec) {
     disk_->allocate(*file_->node, path_, offset, length, ec, writable_);
@@ -251,6 +256,7 @@ class faulty_env::file {
   const void* owner_ = nullptr;
   std::string path_;
   bool writable_ = false;
+  bool may_be_direct_ = false;
 };
 
 inline faulty_env::file faulty_env::open(const std::string& path, open_mode mode, error_code& ec) {

@@ -49,8 +49,23 @@ enum class open_mode {
 /// thread there is no thread switch, but the node blocks meanwhile.
 enum class sync_on { disk_thread, caller };
 
+/// The offset, the addresses and the sizes of a direct write are multiples of this.
+inline constexpr std::size_t direct_page_bytes = 4096;
+
+namespace detail {
+
+inline bool is_whole_pages(std::uint64_t offset, std::span<const bytes_view> buffers) noexcept {
+  for (const bytes_view each : buffers) offset |= reinterpret_cast<std::uintptr_t>(each.data()) | each.size();
+  return !buffers.empty() && offset % direct_page_bytes == 0;
+}
+
+}  // namespace detail
+
 /// An open file. The calls without `awaitable` reach the page cache and are expected not to block for long.
 /// After a failed `datasync`, any byte written since the last successful one may be lost, even if later calls succeed.
+///
+/// A file may also have `bool allow_direct_writes()`. If that returns true, `pwrite_datasync` of whole pages bypasses
+/// the page cache. During such a *direct write*, nothing else may write to the file, and `allocate` blocks.
 template <class F>
 concept environment_file = std::movable<F> && std::default_initializable<F> &&
     requires(F file, const F constant, std::uint64_t offset, std::uint64_t length, mutable_bytes into,

@@ -98,6 +98,7 @@ class file {
 
   /// Writes all buffers to the page cache, in order. After an error, any part may have been written.
   void pwrite(std::uint64_t offset, std::span<const bytes_view> buffers, error_code& ec) {
+    bypass_cache(false);
     ec = write_all(fd_.get(), offset, buffers);
   }
 
@@ -105,6 +106,10 @@ class file {
   awaitable<error_code> datasync(sync_on thread);
   /// Writes and syncs as one job. The buffers must stay valid until it completes. Not cancellable.
   awaitable<error_code> pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> buffers, sync_on thread);
+
+  /// Lets pwrite_datasync() of whole pages bypass the page cache, on Linux's ext4 and XFS; see environment_file.
+  /// @return whether it does. After the system has refused such a write, it no longer does.
+  bool allow_direct_writes() noexcept;
 
   /// Cuts the file, or extends it with zeros. The new size is durable after the next datasync().
   void truncate(std::uint64_t length, error_code& ec) {
@@ -130,12 +135,29 @@ class file {
 
  private:
   struct write_and_sync;
+  enum class direct_writes : std::uint8_t { unasked, allowed, refused };
 
+  // As in log/detail/disk_jobs.hpp, but wholly on a disk thread, so that a frozen or stalled disk blocks no caller.
+  friend awaitable<error_code> sync_then_write(file& first, std::uint64_t offset, std::span<const bytes_view> buffers,
+                                               sync_on thread, file& second, bytes_view note, error_code& unnoted) {
+    return first.write_durably(offset, buffers, thread, second.fd_.get(), note, &unnoted);
+  }
+  friend awaitable<void> read_ahead(const file& of, std::uint64_t offset, std::size_t bytes) {
+    return of.load(offset, bytes);
+  }
+
+  awaitable<error_code> write_durably(std::uint64_t offset, std::span<const bytes_view> buffers, sync_on thread,
+                                      int note_fd, bytes_view note, error_code* unnoted);
+  awaitable<void> load(std::uint64_t offset, std::size_t bytes) const;
+  // One descriptor serves both ways, so a log needs no second one.
+  void bypass_cache(bool bypasses) const noexcept;
   static error_code write_all(int fd, std::uint64_t offset, std::span<const bytes_view> from);
 
   detail::descriptor fd_;
   asio::any_io_executor executor_;
   disk_threads* disk_ = nullptr;
+  direct_writes direct_ = direct_writes::unasked;
+  mutable bool bypasses_cache_ = false;
 };
 
 /// An flock(2) on a file that contains the holder's pid. The destructor or the process's exit releases it. A forked

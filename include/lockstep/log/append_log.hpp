@@ -17,6 +17,9 @@
 
 namespace lockstep {
 
+template <environment Env>
+class basic_scrubber;
+
 /// Selects the records that a reader sees.
 enum class visibility {
   durable,  ///< acknowledged records
@@ -197,6 +200,8 @@ class basic_append_log {
   [[nodiscard]] std::uint64_t reserved_bytes() noexcept {
     return std::max(segments_.newest_file().reserved, staging_.next_offset()) - staging_.next_offset();
   }
+  /// Whether synced writes of up to 1 MiB bypass the page cache. The log decides that by itself: see docs/log.md.
+  [[nodiscard]] bool writes_directly() const noexcept { return segments_.writes_directly(); }
   /// The path of the log's files. It is absolute under real::env.
   [[nodiscard]] const std::string& directory() const noexcept { return directory_.path(); }
   /// The log's own copy of the options that open() was given.
@@ -284,6 +289,8 @@ class basic_append_log {
   awaitable<void> close();
 
  private:
+  friend class basic_scrubber<Env>;
+
   // The state of one durable() call; see wait_list::wait_as().
   struct ack_wait {
     basic_append_log* log;
@@ -413,10 +420,9 @@ detail::tail_chunk& basic_append_log<Env>::check_and_reserve(std::size_t bytes) 
   if (!rewinding_.empty() || !has_room_for(bytes)) reject_append(errc::overloaded);
 
   const std::uint64_t end = staging_.next_offset() + bytes;
-  if (end > options_.segment_bytes && staging_.next_offset() > log_format::segment_header_bytes) {
-    return room_in_next_segment(bytes);
-  }
   auto& file = segments_.newest_file();
+  const bool is_full = end > options_.segment_bytes || (end > file.reserved && segments_.is_newest_file_busy());
+  if (is_full && staging_.next_offset() > log_format::segment_header_bytes) return room_in_next_segment(bytes);
   if (end > file.reserved) {
     if (const error_code ec = segments_.reserve(file, end)) reject_append(ec);
   }
@@ -493,7 +499,8 @@ void basic_append_log<Env>::take_buffer(bytes_view& records, buffer_donor& holde
     verified = next.position();
     rest = rest.subspan(log_format::record_bytes(next.payload.size()));
   }
-  if (auto& file = segments_.newest_file(); end > file.reserved && segments_.reserve(file, end)) return;
+  auto& file = segments_.newest_file();
+  if (end > file.reserved && (segments_.is_newest_file_busy() || segments_.reserve(file, end))) return;
 
   if (detail::tail_chunk* const before = staging_.seal_chunk()) flusher_.write_early(*before);
   detail::tail_chunk& taken = staging_.add_chunk(options_.chunk_bytes);

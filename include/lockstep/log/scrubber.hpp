@@ -177,6 +177,7 @@ awaitable<void> basic_scrubber<Env>::reread_segment(index_t with, speed how) {
   for (bool is_intact = true; is_intact && at.before.index < segment->last;) {
     if (how == speed::bounded) co_await pace();
     if (how == speed::full) co_await asio::post(env_.get_executor(), use_awaitable);
+    if (log_.writes_directly()) co_await files_.load_ahead(at, piece_bytes);
     if (has_dropped(at, rewinds)) co_return;
     const index_t first = at.before.index + 1;
     is_intact = !files_.read(at, segment->last, piece_bytes).empty();
@@ -189,6 +190,9 @@ template <environment Env>
 awaitable<void> basic_scrubber<Env>::restore_header(segment_header header) {
   const detail::file_place begin{header.first_index(), 0, header.base};
   if (files_.has_whole_header(begin.segment) || !files_.exists(begin.segment)) co_return;
+  const std::uint64_t rewinds = log_.rewinds();
+  co_await log_.flusher_.before_repair();
+  if (has_dropped(begin, rewinds)) co_return;
   byte_buffer page;
   header.encode({page.extend(log_format::segment_header_bytes), log_format::segment_header_bytes});
   co_await files_.overwrite(begin, page.view(), log_.options().sync_where);
@@ -208,6 +212,7 @@ awaitable<bool> basic_scrubber<Env>::replace(detail::file_place& at, index_t las
   }
   if (!files_.exists(at.segment)) copies.clear();
   const detail::record_patch found = co_await detail::fetch_patch(copies, files_, at, last, known);
+  if (!found.records.empty()) co_await log_.flusher_.before_repair();
   if (has_dropped(at, rewinds)) co_return false;
   if (found.records.empty()) {
     const bool is_new = damaged_.insert(first).second;

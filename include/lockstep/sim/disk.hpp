@@ -73,6 +73,8 @@ class durable_file {
 ///   the pending ones survives a power loss.
 /// - A failed datasync marks its pages clean: the cache keeps the bytes, the disk keeps the old ones, and no later
 ///   datasync writes them, unless a page is written to again. It is reported once.
+/// - A direct write is pending in the same way until its sync ends, so any of its sectors may survive a power loss. It
+///   fails if anything else writes to the file meanwhile.
 /// - Space is counted in pages, written or allocated. A write beyond the capacity takes what fits and fails by ENOSPC.
 /// - Bits rot (rot), sectors turn bad (fault::touching), and writes land elsewhere or nowhere (fault::misdirect).
 /// Directories cost no space; times, owners, permissions and links do not exist. Relative paths start at the root.
@@ -110,6 +112,10 @@ class disk {
   [[nodiscard]] std::uint64_t used() const;
   /// Empty if the capacity is unlimited.
   [[nodiscard]] std::optional<std::uint64_t> free_space() const;
+
+  /// Whether files that ask from now on may write directly (see environment_file). A disk of its own refuses that, and
+  /// the seed decides for a node's disk.
+  void allow_direct_writes(bool allows);
 
   // --- syncs in flight
   /// From now on syncs on disk threads begin and do not end, until release_syncs(). Those of sync_on::caller end.

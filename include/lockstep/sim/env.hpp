@@ -160,6 +160,8 @@ class env::file {
   awaitable<error_code> datasync(sync_on thread);
   /// Writes and syncs as one job. The buffers must stay valid until it completes. Not cancellable.
   awaitable<error_code> pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> buffers, sync_on thread);
+  /// Lets pwrite_datasync() of whole pages be direct, if disk::allow_direct_writes() does. @return whether it is.
+  bool allow_direct_writes() noexcept { return may_be_direct_ = env_->disk_->takes_direct_writes; }
   /// Cuts the file, or extends it with zeros. The new size is durable after the next datasync().
   void truncate(std::uint64_t length, error_code& ec);
   /// Reserves space, so that writes to this range cannot meet a full disk. The file's size stays the same.
@@ -178,6 +180,7 @@ class env::file {
   std::string path_;
   std::shared_ptr<const char> descriptor_;
   bool writable_ = false;
+  bool may_be_direct_ = false;
 };
 
 }  // namespace lockstep::sim

@@ -36,6 +36,15 @@ struct directory_sync {
   error_code operator()() const { return sync_directory(path); }
 };
 
+struct range_read {
+  int fd;
+  std::uint64_t offset;
+  mutable_bytes into;
+  error_code operator()() const {
+    return ::pread(fd, into.data(), into.size(), static_cast<off_t>(offset)) < 0 ? last_error() : error_code();
+  }
+};
+
 inline int open_flags(open_mode mode) noexcept {
   switch (mode) {
     case open_mode::read: return O_RDONLY;
@@ -99,6 +108,7 @@ LOCKSTEP_DECL file file::open(const std::string& path, open_mode mode, const asi
 
 LOCKSTEP_DECL std::size_t file::pread(std::uint64_t offset, mutable_bytes buffer, error_code& ec) const {
   ec.clear();
+  bypass_cache(false);
   std::size_t done = 0;
   while (done < buffer.size()) {
     const std::size_t wanted = std::min(buffer.size() - done, detail::os::most_io_bytes);
@@ -115,10 +125,17 @@ struct file::write_and_sync {
   int fd;
   std::uint64_t offset;
   std::span<const bytes_view> from;
+  int note_fd;
+  bytes_view note;
+  error_code* unnoted;
+  bool* is_written;
 
   error_code operator()() const {
     if (const error_code ec = write_all(fd, offset, from)) return ec;
-    return detail::os::sync_file(fd) == 0 ? error_code() : detail::last_error();
+    *is_written = true;
+    if (detail::os::sync_file(fd) != 0) return detail::last_error();
+    if (unnoted) *unnoted = write_all(note_fd, 0, {&note, 1});
+    return {};
   }
 };
 
@@ -126,9 +143,46 @@ LOCKSTEP_DECL awaitable<error_code> file::datasync(sync_on thread) { return pwri
 
 LOCKSTEP_DECL awaitable<error_code> file::pwrite_datasync(std::uint64_t offset, std::span<const bytes_view> buffers,
                                                           sync_on thread) {
-  const write_and_sync job{fd_.get(), offset, buffers};
-  if (thread == sync_on::caller) co_return job();
-  co_return co_await detail::run_on_disk_thread(executor_, *disk_, job);
+  return write_durably(offset, buffers, thread, -1, {}, nullptr);
+}
+
+LOCKSTEP_DECL awaitable<error_code> file::write_durably(std::uint64_t offset, std::span<const bytes_view> buffers,
+                                                        sync_on thread, int note_fd, bytes_view note,
+                                                        error_code* unnoted) {
+  bool is_written = false;
+  const write_and_sync job{fd_.get(), offset, buffers, note_fd, note, unnoted, &is_written};
+  for (;;) {
+    const bool is_direct = direct_ == direct_writes::allowed && lockstep::detail::is_whole_pages(offset, buffers);
+    bypass_cache(is_direct);
+    error_code ec;
+    if (thread == sync_on::caller) {
+      ec = job();
+    } else {
+      ec = co_await detail::run_on_disk_thread(executor_, *disk_, job);
+    }
+    // Only a refused write is repeated: a second sync can succeed although the first has lost bytes.
+    if (!is_direct || is_written || ec != std::errc::invalid_argument) co_return ec;
+    direct_ = direct_writes::refused;
+  }
+}
+
+LOCKSTEP_DECL bool file::allow_direct_writes() noexcept {
+  if (direct_ == direct_writes::unasked) {
+    if (detail::os::suits_direct_writes(fd_.get(), direct_page_bytes)) bypass_cache(true);
+    direct_ = bypasses_cache_ ? direct_writes::allowed : direct_writes::refused;
+  }
+  return direct_ == direct_writes::allowed;
+}
+
+LOCKSTEP_DECL void file::bypass_cache(bool bypasses) const noexcept {
+  if (bypasses != bypasses_cache_ && detail::os::bypass_page_cache(fd_.get(), bypasses) == 0)
+    bypasses_cache_ = bypasses;
+}
+
+LOCKSTEP_DECL awaitable<void> file::load(std::uint64_t offset, std::size_t bytes) const {
+  std::vector<std::byte> unused(bytes);
+  const detail::range_read job{fd_.get(), offset, unused};
+  (void)co_await detail::run_on_disk_thread(executor_, *disk_, job);
 }
 
 LOCKSTEP_DECL void file::allocate(std::uint64_t offset, std::uint64_t length, error_code& ec) {

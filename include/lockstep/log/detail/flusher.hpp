@@ -77,6 +77,13 @@ class log_flusher {
   /// and the error is thrown. If it throws, the log continues. A cancelled caller stops waiting, but `change` goes on.
   awaitable<void> run_exclusive(awaitable<error_code> change);
 
+  /// Waits until the caller may repair a segment, which it must do before it suspends again. A write through the page
+  /// cache could undo a direct write in progress.
+  awaitable<void> before_repair() {
+    co_await files_.join();
+    segments_.forget_last_page();
+  }
+
   // --- only inside run_exclusive(), or before start()
 
   /// Makes all staged records durable, whatever the policy.
@@ -124,7 +131,7 @@ class log_flusher {
   awaitable<error_code> roll_over(hot_tail::chunk_ptr first);
   awaitable<error_code> sync_active();
 
-  [[nodiscard]] bool uses_journal() const noexcept { return options_.journal && options_.sync == sync_policy::always; }
+  [[nodiscard]] bool uses_journal() const noexcept { return segments_.uses_journal(); }
   void acknowledge(std::uint64_t bytes);
   void mark_synced(const position& upto);
   void move_watermark();
@@ -185,20 +192,20 @@ awaitable<error_code> log_flusher<Env>::flush() {
     const std::shared_ptr<file> target = segments_.active();
     write_group group = staging_.next_group();
     const std::uint64_t bytes = group.end - group.begin;
-    const std::uint64_t write_end =
-        uses_journal() ? group.end : segments_.pad_write(group.begin, group.end, group.buffers);
+    const auto write = segments_.begin_write(group.begin, group.end, group.buffers);
     if (uses_journal()) {
       target->pwrite(group.begin, group.buffers, ec);
       if (!ec) ec = co_await options_.journal->make_durable(segments_.active_path(), group.begin, group.buffers);
     } else if (options_.sync == sync_policy::always) {
-      ec = co_await target->pwrite_datasync(group.begin, group.buffers, options_.sync_where);
+      ec = co_await directory_.sync_and_mark(*target, write.begin, group.buffers, group.last);
     } else {
       target->pwrite(group.begin, group.buffers, ec);
     }
+    segments_.end_write();
     if (!ec) ec = segments_.check_in_place();
     if (ec) co_return ec;
 
-    segments_.mark_written(group.end, write_end);
+    segments_.mark_written(group.last.index, group.end, write.end);
     staging_.mark_written(std::move(group));
     acknowledge(bytes);
   }
@@ -247,7 +254,7 @@ void log_flusher<Env>::write_early(tail_chunk& full) {
     throw_unless_running();
   }
   const std::uint64_t end = full.offset + full.used;
-  segments_.mark_written(end, end);
+  segments_.mark_written(full.last.index, end, end);
   staging_.mark_written(full);
   acknowledge(bytes.size());
 }
@@ -413,7 +420,10 @@ awaitable<void> log_flusher<Env>::check_periodically() {
     co_await files_.join();
     if (!is_running()) co_return;
     if (const error_code ec = segments_.check_in_place()) fail(ec);
-    if (options_.shrinks_when_idle && staging_.last() == before) staging_.free_memory();
+    if (options_.shrinks_when_idle && staging_.last() == before) {
+      staging_.free_memory();
+      segments_.free_memory();
+    }
   }
 }
 

@@ -4,6 +4,7 @@
 
 #include "lockstep/async/gate.hpp"
 #include "lockstep/env/replace_file.hpp"
+#include "lockstep/log/detail/disk_jobs.hpp"
 #include "lockstep/log/detail/kept_tails.hpp"
 #include "lockstep/log/directory.hpp"
 #include "lockstep/log/options.hpp"
@@ -50,7 +51,7 @@ class locked_directory {
   /// Creates the directory if it is missing, and locks it. @throws system_error
   void lock();
   void release() {
-    watermark_ = file();
+    watermark_ = std::make_shared<file>();
     lock_ = typename Env::file_lock();
   }
   /// Whether the path still leads to the directory that was locked.
@@ -79,9 +80,12 @@ class locked_directory {
 
   // --- watermark
 
-  void open_watermark(error_code& ec) { watermark_ = env_.open(path(log_files::watermark), open_mode::create, ec); }
+  void open_watermark(error_code& ec) { *watermark_ = env_.open(path(log_files::watermark), open_mode::create, ec); }
   /// Does not sync and ignores errors: the watermark is a lower bound, so an older one is still true.
   void write_watermark(const position& synced);
+  /// Writes and syncs records up to `last`, and writes the watermark in the same job.
+  awaitable<error_code> sync_and_mark(file& segment, std::uint64_t offset, std::span<const bytes_view> records,
+                                      position last);
   /// Writes and syncs the watermark. Reads `synced` when it is awaited.
   awaitable<error_code> store_watermark(const position& synced);
   [[nodiscard]] bool is_watermark_synced() const noexcept { return is_watermark_synced_; }
@@ -124,8 +128,9 @@ class locked_directory {
   const std::string lock_path_;
   const log_options& options_;
   typename Env::file_lock lock_;
-  file watermark_;
-  position marked_;  // the watermark's latest value
+  std::shared_ptr<file> watermark_ = std::make_shared<file>();  // shared with a job in progress
+  position marked_;                                             // the watermark's latest value
+  bool is_watermark_written_ = false;                           // the file has marked_, and no sync has lost that
   bool is_watermark_synced_ = true;
   gate watermark_syncs_;  // a lock: only one of two concurrent syncs might report a lost write (F1)
   std::vector<std::string> recycled_;
@@ -177,8 +182,8 @@ void locked_directory<Env>::describe_shortage(const std::string& name, std::uint
     return std::to_string((count + unit - 1) / unit) + (large ? " MiB" : " KiB");
   };
   shortage_ = ": " + name + " needs " + rounded_up(bytes);
-  if constexpr (requires { watermark_.free_space(); }) {
-    if (const std::optional<std::uint64_t> free = watermark_.free_space()) {
+  if constexpr (requires { watermark_->free_space(); }) {
+    if (const std::optional<std::uint64_t> free = watermark_->free_space()) {
       shortage_ += ", and " + rounded_up(*free) + " are free";
     }
   }
@@ -222,12 +227,30 @@ error_code locked_directory<Env>::remove_segments() {
 
 template <environment Env>
 void locked_directory<Env>::write_watermark(const position& synced) {
-  marked_ = synced;
   is_watermark_synced_ = false;
+  if (is_watermark_written_ && marked_ == synced) return;
+  marked_ = synced;
   const auto bytes = encoded_watermark(synced);
   const bytes_view view(bytes);
-  error_code ignored;
-  watermark_.pwrite(0, {&view, 1}, ignored);
+  error_code ec;
+  watermark_->pwrite(0, {&view, 1}, ec);
+  is_watermark_written_ = !ec;
+}
+
+template <environment Env>
+awaitable<error_code> locked_directory<Env>::sync_and_mark(file& segment, std::uint64_t offset,
+                                                           std::span<const bytes_view> records, position last) {
+  const std::shared_ptr<file> watermark = watermark_;
+  const auto bytes = encoded_watermark(last);
+  const bool was_written = is_watermark_written_;  // otherwise sync_watermark() may write an older one meanwhile
+  error_code unmarked;
+  const error_code ec =
+      co_await sync_then_write(segment, offset, records, options_.sync_where, *watermark, bytes_view(bytes), unmarked);
+  if (ec) co_return ec;
+  marked_ = last;
+  is_watermark_written_ = was_written && !unmarked;
+  is_watermark_synced_ = false;
+  co_return ec;
 }
 
 template <environment Env>
@@ -235,28 +258,25 @@ awaitable<error_code> locked_directory<Env>::store_watermark(const position& syn
   if (!watermark_syncs_.empty()) co_await watermark_syncs_.join();
   const gate::holder exclusive(watermark_syncs_);
   marked_ = synced;
-  is_watermark_synced_ = true;  // or the log fails
+  is_watermark_written_ = is_watermark_synced_ = true;  // or the log fails
   const auto bytes = encoded_watermark(synced);
   const bytes_view view(bytes);
-  co_return co_await watermark_.pwrite_datasync(0, std::span(&view, 1), options_.sync_where);
+  co_return co_await watermark_->pwrite_datasync(0, std::span(&view, 1), options_.sync_where);
 }
 
-// It writes again, because an earlier write or sync may have failed. It does so here and not on a disk thread, where it
-// could undo a later write.
+// After a failed write or sync it writes again. It does so here and not on a disk thread, where it could undo a later
+// write.
 template <environment Env>
 awaitable<error_code> locked_directory<Env>::sync_watermark() {
   if (!watermark_syncs_.empty()) co_await watermark_syncs_.join();
   if (is_watermark_synced_) co_return error_code();
   const gate::holder exclusive(watermark_syncs_);
-  const auto bytes = encoded_watermark(marked_);
-  const bytes_view view(bytes);
-  error_code ec;
-  watermark_.pwrite(0, {&view, 1}, ec);
-  if (ec) co_return error_code();
+  write_watermark(marked_);
+  if (!is_watermark_written_) co_return error_code();
   is_watermark_synced_ = true;
-  ec = co_await watermark_.datasync(options_.sync_where);
+  const error_code ec = co_await watermark_->datasync(options_.sync_where);
   if (!is_disk_full(ec)) co_return ec;
-  is_watermark_synced_ = false;
+  is_watermark_written_ = is_watermark_synced_ = false;
   co_return error_code();
 }
 

@@ -2,6 +2,7 @@
 // files alone, whether the log is open or not.
 #pragma once
 
+#include "lockstep/log/detail/disk_jobs.hpp"
 #include "lockstep/log/directory.hpp"
 
 #include <algorithm>
@@ -79,6 +80,12 @@ class segment_files {
     }
     verified.append(loaded.view().first(at.offset - begin));
     return verified;
+  }
+
+  /// Lets a disk thread wait for the device, instead of the next read().
+  awaitable<void> load_ahead(file_place at, std::size_t bytes) const {
+    const auto file = open(at.segment);
+    if (file.is_open()) co_await read_ahead(file, at.offset, bytes);
   }
 
   /// Returns the records for another node that continue `before`; nothing after any error.

@@ -12,6 +12,14 @@
 
 namespace lockstep::detail {
 
+/// Where a record begins in its segment.
+struct record_mark {
+  /// A sparse index has about one mark for so many bytes.
+  static constexpr std::uint64_t distance = 256 << 10;
+  index_t index;
+  std::uint64_t offset;
+};
+
 template <environment Env>
 class segment_reader {
  public:
@@ -20,18 +28,25 @@ class segment_reader {
     marks_.push_back({base.index + 1, log_format::segment_header_bytes});
   }
 
+  /// Takes over the writer's later marks, so that offset_of() need not read the segment from its beginning.
+  void learn(std::span<const record_mark> written) {
+    const auto is_known = [this](const record_mark& each) { return each.index <= marks_.back().index; };
+    marks_.insert(marks_.end(), std::partition_point(written.begin(), written.end(), is_known), written.end());
+  }
+
   /// Returns the offset of record `index`, or 0 if a header on the way is invalid.
   /// The record must be before `end`, the offset where the file's records end.
   std::uint64_t offset_of(index_t index, std::uint64_t end) {
-    const auto after = std::upper_bound(marks_.begin(), marks_.end(), index,
-                                        [](index_t i, const mark& each) { return i < each.index; });
-    mark at = *std::prev(after);
+    auto after = std::upper_bound(marks_.begin(), marks_.end(), index,
+                                  [](index_t i, const record_mark& each) { return i < each.index; });
+    record_mark at = *std::prev(after);
     const bytes_view bytes = mapped_.bytes();
     while (at.index < index) {
-      const record_walk walk = walk_readable(bytes.subspan(at.offset, end - at.offset), at.index, index, mark_bytes);
+      const record_walk walk =
+          walk_readable(bytes.subspan(at.offset, end - at.offset), at.index, index, record_mark::distance);
       if (walk.bytes == 0) return 0;
       at = {walk.next, at.offset + walk.bytes};
-      if (at.index > marks_.back().index && at.offset >= marks_.back().offset + mark_bytes) marks_.push_back(at);
+      if (at.offset >= std::prev(after)->offset + record_mark::distance) after = marks_.insert(after, at) + 1;
     }
     return at.offset;
   }
@@ -56,14 +71,9 @@ class segment_reader {
   }
 
  private:
-  static constexpr std::uint64_t mark_bytes = 256 << 10;
-  struct mark {
-    index_t index;
-    std::uint64_t offset;
-  };
   typename Env::mapping mapped_;
   std::string path_;
-  std::vector<mark> marks_;  // ascending; the first is the segment's first record
+  std::vector<record_mark> marks_;  // ascending; the first is the segment's first record
 };
 
 }  // namespace lockstep::detail

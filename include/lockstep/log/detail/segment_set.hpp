@@ -4,6 +4,7 @@
 // Only one of the coroutines here may run at a time (log_flusher::run_exclusive). They return the file system's error.
 #pragma once
 
+#include "lockstep/log/detail/direct_pages.hpp"
 #include "lockstep/log/detail/locked_directory.hpp"
 #include "lockstep/log/detail/segment_reader.hpp"
 
@@ -23,12 +24,6 @@ inline bytes_view segment_mark() noexcept {
   return mark;
 }
 
-/// Returns `wanted` zeros, but at most 64 KiB.
-inline bytes_view zero_block(std::uint64_t wanted) noexcept {
-  static constexpr std::array<std::byte, 64 << 10> zeros{};
-  return bytes_view(zeros).first(std::min<std::uint64_t>(zeros.size(), wanted));
-}
-
 template <environment Env>
 class segment_set {
  public:
@@ -41,6 +36,7 @@ class segment_set {
     std::uint64_t end;                     ///< file offset after the last written record
     std::weak_ptr<reader> mapped;          ///< alive while the segment has readers
     wall_time written = wall_time::max();  ///< the time of its last write, if this process has made that
+    std::vector<record_mark> marks;        ///< of this process's writes
   };
 
   /// The active file or a prepared one.
@@ -50,6 +46,13 @@ class segment_set {
     std::uint64_t reserved = 0;  ///< disk space is allocated up to here
     std::uint64_t size = 0;      ///< includes the zeros or stale records after the last record
     bool recycled = false;
+  };
+
+  /// The range of the active file that a write covers.
+  struct file_write {
+    std::uint64_t begin;
+    std::uint64_t end;
+    std::shared_ptr<const void> memory;  ///< hold it until the write has ended
   };
 
   segment_set(Env& env, locked_directory<Env>& directory, const log_options& options)
@@ -67,12 +70,13 @@ class segment_set {
   std::shared_ptr<reader> map(std::size_t number);
   [[nodiscard]] std::string path_of(const segment_header& header) const { return directory_.path(name_of(header)); }
 
-  // --- appending
+  // --- appending: see segment_writing.hpp
 
   [[nodiscard]] const std::shared_ptr<file>& active() const noexcept { return active_.opened; }
   [[nodiscard]] const std::string& active_path() const noexcept { return active_.path; }
   /// The file that the next staged record will be written to.
   [[nodiscard]] writable_file& newest_file() noexcept { return prepared_.empty() ? active_ : prepared_.back(); }
+  [[nodiscard]] bool uses_journal() const noexcept { return options_.journal && options_.sync == sync_policy::always; }
   [[nodiscard]] bool has_prepared() const noexcept { return !prepared_.empty(); }
   /// Allocates at least `bytes` of the file, so that a full disk fails an append instead of a write (P4).
   error_code reserve(writable_file& target, std::uint64_t bytes);
@@ -80,14 +84,18 @@ class segment_set {
   writable_file open_next(index_t first_index, error_code& ec);
   /// Reserves `bytes` of `next` and makes it the newest file. Removes it on an error.
   error_code prepare(writable_file next, std::uint64_t bytes);
-  /// May add zeros to the buffers of a write to [from, to) of the active file. Returns where the write then ends.
-  std::uint64_t pad_write(std::uint64_t from, std::uint64_t to, std::vector<bytes_view>& buffers);
-  /// Notes a successful write to the active file.
-  void mark_written(std::uint64_t records_end, std::uint64_t write_end) noexcept {
-    active_.size = std::max(active_.size, write_end);
-    segments_.back().end = records_end;
-    segments_.back().written = env_.wall_now();
-  }
+  /// Whether small synced writes to the active file bypass the page cache.
+  [[nodiscard]] bool writes_directly() const noexcept;
+  /// Whether reserve() of the newest file would wait for a direct write, and so for a stalled device.
+  [[nodiscard]] bool is_newest_file_busy() const noexcept { return is_writing_directly_ && prepared_.empty(); }
+  /// Begins a write of records to [from, to) of the active file. May turn `buffers` into whole pages, and add zeros.
+  file_write begin_write(std::uint64_t from, std::uint64_t to, std::vector<bytes_view>& buffers);
+  void end_write() noexcept { is_writing_directly_ = false; }
+  /// Notes a successful write to the active file, whose last record is `last`.
+  void mark_written(index_t last, std::uint64_t records_end, std::uint64_t write_end);
+  /// The next direct write reads its first page from the file.
+  void forget_last_page() noexcept { pages_.forget(); }
+  void free_memory() noexcept { pages_ = direct_pages(); }
 
   // --- rolling over to the oldest prepared file, in this order
 
@@ -129,6 +137,9 @@ class segment_set {
  private:
   using header_bytes = std::array<std::byte, log_format::segment_header_bytes>;
 
+  // The space that is reserved after a direct write, for the appends during it.
+  static constexpr std::uint64_t direct_headroom = 2 << 20;
+
   bytes_view encoded(const segment_header& header) {
     header_page_ = std::make_unique<header_bytes>();
     header.encode(*header_page_);
@@ -140,6 +151,7 @@ class segment_set {
     if (!syncs()) return 0;
     return std::max<std::uint64_t>(options_.max_unsynced_bytes, log_format::record_bytes(options_.max_payload_bytes));
   }
+  [[nodiscard]] bool reserve_for_direct_write(std::uint64_t end);
   [[nodiscard]] segment_header new_header(const position& base) const;
   [[nodiscard]] bool is_in_place() const;
   [[nodiscard]] bool can_reopen(const log_directory& found, const recovery_report& report) const;
@@ -154,6 +166,9 @@ class segment_set {
   writable_file active_;
   std::deque<writable_file> prepared_;
   std::uint64_t usual_write_bytes_ = 0;  // a moving average
+  direct_pages pages_;
+  bool is_writing_directly_ = false;
+  bool can_allocate_ = true;  // otherwise appends write zeros, which must not meet a direct write
   bool checks_enabled_ = false;
   time_point last_check_ = time_point::min();
   std::unique_ptr<header_bytes> header_page_;  // only while it is being written
@@ -182,74 +197,6 @@ auto segment_set<Env>::map(std::size_t number) -> std::shared_ptr<reader> {
   mapped = std::make_shared<reader>(std::move(bytes), wanted.header.base, std::move(name));
   wanted.mapped = mapped;
   return mapped;
-}
-
-// --- appending
-
-template <environment Env>
-error_code segment_set<Env>::reserve(writable_file& target, std::uint64_t bytes) {
-  error_code ec;
-  const std::uint64_t step =
-      directory_.saves_space() ? std::min(options_.reserve_bytes, options_.segment_bytes) / 32 : options_.reserve_bytes;
-  std::uint64_t upto = std::max(bytes, std::min(target.reserved + step, options_.segment_bytes));
-  target.opened->allocate(target.reserved, upto - target.reserved, ec);
-  if (is_disk_full(ec) && upto != bytes) {
-    upto = bytes;
-    target.opened->allocate(target.reserved, upto - target.reserved, ec);
-  }
-  if (ec == std::errc::not_supported) {  // P3
-    ec.clear();
-    for (std::uint64_t at = std::max(target.reserved, target.size); at < upto && !ec;) {
-      const bytes_view zeros = zero_block(upto - at);
-      target.opened->pwrite(at, {&zeros, 1}, ec);
-      if (!ec) target.size = at += zeros.size();
-    }
-    if (is_disk_full(ec) && target.size >= bytes) {
-      ec.clear();
-      upto = target.size;
-    }
-  }
-  if (!ec) target.reserved = upto;
-  return ec;
-}
-
-template <environment Env>
-auto segment_set<Env>::open_next(index_t first_index, error_code& ec) -> writable_file {
-  writable_file next;
-  next.path = directory_.path(log_files::numbered(first_index, file_paths::temporary_suffix));
-  next.recycled = directory_.reuse_recycled(next.path, ec);
-  const open_mode mode = next.recycled ? open_mode::read_write : open_mode::truncate;
-  if (!ec) next.opened = std::make_shared<file>(env_.open(next.path, mode, ec));
-  if (!ec && next.recycled) next.reserved = next.size = next.opened->size(ec);
-  return next;
-}
-
-template <environment Env>
-error_code segment_set<Env>::prepare(writable_file next, std::uint64_t bytes) {
-  error_code ec;
-  if (bytes > next.reserved) ec = reserve(next, bytes);
-  if (error_code ignored; ec) {
-    env_.remove(next.path, ignored);
-  } else {
-    prepared_.push_back(std::move(next));
-  }
-  return ec;
-}
-
-// A datasync costs 50 % more if the file grows. So a small write extends the file for the writes that follow it.
-// Among large writes it does not: the zeros would double what a busy disk has to write.
-template <environment Env>
-std::uint64_t segment_set<Env>::pad_write(std::uint64_t from, std::uint64_t to, std::vector<bytes_view>& buffers) {
-  constexpr std::uint64_t busy_write_bytes = 32 << 10;
-  usual_write_bytes_ = (7 * usual_write_bytes_ + (to - from)) / 8;
-  const bool is_small = (to - from) * 16 <= options_.prewrite_bytes && usual_write_bytes_ <= busy_write_bytes;
-  if (!syncs() || to <= active_.size || !is_small || !prepared_.empty()) return to;
-  const std::uint64_t zeros_end = std::min(to + options_.prewrite_bytes, active_.reserved);
-  while (to < zeros_end) {
-    buffers.push_back(zero_block(zeros_end - to));
-    to += buffers.back().size();
-  }
-  return to;
 }
 
 // --- rolling over
@@ -306,6 +253,7 @@ void segment_set<Env>::activate(std::shared_ptr<file> opened, const segment_head
   active_.opened = std::move(opened);
   active_.path = path_of(header);
   active_.reserved = active_.size = bytes;
+  forget_last_page();
   segments_.emplace_back(header, bytes);
 }
 
@@ -468,3 +416,5 @@ error_code segment_set<Env>::check_in_place(duration max_age) {
 }
 
 }  // namespace lockstep::detail
+
+#include "lockstep/log/detail/segment_writing.hpp"

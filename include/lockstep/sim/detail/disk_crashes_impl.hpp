@@ -77,6 +77,7 @@ LOCKSTEP_SIM_DECL std::shared_ptr<disk_state> disk_state::copy() const {
   }
   image->sequence = sequence;
   image->capacity_pages = capacity_pages;
+  image->takes_direct_writes = takes_direct_writes;
   image->last_pid = last_pid;
   image->keeps_history = keeps_history;
   return image;

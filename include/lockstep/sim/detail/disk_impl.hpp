@@ -26,6 +26,8 @@ LOCKSTEP_SIM_DECL std::optional<std::uint64_t> disk::free_space() const {
   return std::max(state_->capacity_pages * page_size, used()) - used();
 }
 
+LOCKSTEP_SIM_DECL void disk::allow_direct_writes(bool allows) { state_->takes_direct_writes = allows; }
+
 LOCKSTEP_SIM_DECL void disk::hold_syncs() { state_->holding = true; }
 LOCKSTEP_SIM_DECL void disk::release_syncs() {
   state_->holding = false;

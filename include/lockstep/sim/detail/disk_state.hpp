@@ -71,6 +71,7 @@ struct disk_state : std::enable_shared_from_this<disk_state> {
     std::shared_ptr<inode> file;
     std::shared_ptr<directory> folder;
     std::uint64_t incarnation = 0;  ///< in which it began
+    bool is_direct = false;
   };
   struct held_sync {
     const void* owner = nullptr;  ///< the env that waits for it
@@ -95,6 +96,7 @@ struct disk_state : std::enable_shared_from_this<disk_state> {
   std::vector<op> history;  // the last ones, without gaps
   std::function<void(const op&)> hook;
   bool holding = false;
+  bool takes_direct_writes = false;
   std::vector<held_sync> held;
 
   // --- bookkeeping
@@ -148,6 +150,9 @@ struct disk_state : std::enable_shared_from_this<disk_state> {
   // --- syncs
 
   sync begin_datasync(const std::shared_ptr<inode>& file, const std::string& path);
+  /// Sets `begun` unless the write fails. @param may_be_direct  whole pages then bypass the cache.
+  error_code begin_write_and_sync(const std::shared_ptr<inode>& file, const std::string& path, std::uint64_t offset,
+                                  std::span<const bytes_view> from, bool writable, bool may_be_direct, sync& begun);
   sync begin_sync_directory(const std::string& path);
   error_code end_sync(const sync& ending);
 

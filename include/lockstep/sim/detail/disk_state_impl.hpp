@@ -169,6 +169,7 @@ LOCKSTEP_SIM_DECL error_code disk_state::pwrite(inode& file, const std::string& 
   const verdict begun = begin(op_kind::pwrite, path, offset, total);
   const std::optional<elsewhere> misdirected = std::exchange(misdirected_to_, std::nullopt);
   if (!writable) return end(begun, disk_error(EBADF));
+  file.is_written_meanwhile = true;
   if (begun.error) {
     (void)store(file, offset, from, std::min(begun.short_write, total));
     return begun.error;
@@ -227,6 +228,17 @@ LOCKSTEP_SIM_DECL disk_state::sync disk_state::begin_datasync(const std::shared_
   return {end(begun, begun.error), sequence, file, nullptr, incarnation};
 }
 
+LOCKSTEP_SIM_DECL error_code disk_state::begin_write_and_sync(const std::shared_ptr<inode>& file,
+                                                              const std::string& path, std::uint64_t offset,
+                                                              std::span<const bytes_view> from, bool writable,
+                                                              bool may_be_direct, sync& begun) {
+  if (const error_code ec = pwrite(*file, path, offset, from, writable)) return ec;
+  begun = begin_datasync(file, path);
+  begun.is_direct = may_be_direct && lockstep::detail::is_whole_pages(offset, from);
+  if (begun.is_direct) file->is_written_meanwhile = false;
+  return {};
+}
+
 LOCKSTEP_SIM_DECL disk_state::sync disk_state::begin_sync_directory(const std::string& path) {
   const verdict begun = begin(op_kind::sync_directory, path);
   error_code ec = begun.error;
@@ -238,9 +250,11 @@ LOCKSTEP_SIM_DECL error_code disk_state::end_sync(const sync& ending) {
   if (ending.incarnation != incarnation) return crashed_error();
   if (ending.file) --ending.file->syncs_in_flight;
   if (is_crashed) return crashed_error();
-  if (ending.error) {
+  // Linux reports that it could not drop the page cache's copy.
+  const bool is_disturbed = ending.is_direct && ending.file->is_written_meanwhile;
+  if (ending.error || is_disturbed) {
     if (ending.file) ending.file->mark_clean(ending.up_to);
-    return ending.error;
+    return ending.error ? ending.error : disk_error(EIO);
   }
   if (ending.file) ending.file->make_durable(ending.up_to);
   if (ending.folder) make_names_durable(ending.folder, ending.up_to);

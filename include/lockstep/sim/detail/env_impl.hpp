@@ -207,11 +207,9 @@ LOCKSTEP_SIM_DECL awaitable<error_code> env::file::pwrite_datasync(std::uint64_t
                                                                    std::span<const bytes_view> buffers,
                                                                    sync_on thread) {
   env_->on_.note_written(buffers);
-  return env_->run_sync(thread, [disk = env_->disk_, file = file_, path = path_, offset, buffers,
-                                 writable = writable_](disk_state::sync& sync) {
-    const error_code ec = disk->pwrite(*file->node, path, offset, buffers, writable);
-    if (!ec) sync = disk->begin_datasync(file->node, path);
-    return ec;
+  return env_->run_sync(thread, [disk = env_->disk_, file = file_, path = path_, offset, buffers, writable = writable_,
+                                 may_be_direct = may_be_direct_](disk_state::sync& sync) {
+    return disk->begin_write_and_sync(file->node, path, offset, buffers, writable, may_be_direct, sync);
   });
 }
 

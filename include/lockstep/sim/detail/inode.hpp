@@ -119,7 +119,8 @@ struct inode {
   std::uint64_t fold_at = first_fold;               // fold() runs when weight() exceeds this
   page_set blocks;                                  // pages that hold space
   std::size_t syncs_in_flight = 0;
-  live_file* owner = nullptr;  // the handle that accounts for the blocks
+  bool is_written_meanwhile = false;  // since the last direct write began
+  live_file* owner = nullptr;         // the handle that accounts for the blocks
 
   inode() = default;
   inode(const inode&) = delete;

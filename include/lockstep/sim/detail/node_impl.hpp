@@ -6,7 +6,10 @@
 
 namespace lockstep::sim {
 
-LOCKSTEP_SIM_DECL node::node(world& owner, std::string its_name) : in_(owner) { name = std::move(its_name); }
+LOCKSTEP_SIM_DECL node::node(world& owner, std::string its_name) : in_(owner) {
+  name = std::move(its_name);
+  storage.allow_direct_writes(in_.random("direct/" + name).chance(0.5));
+}
 LOCKSTEP_SIM_DECL node::~node() { kill_process(); }
 
 LOCKSTEP_SIM_DECL node::sync_times node::next_sync() {

@@ -110,6 +110,18 @@ inline void overwrite_in_place(int new_file) noexcept {
   (void)::ioctl(new_file, _IOW('f', 2, long), &flags);  // fails unless the file is empty
 }
 
+/// Other file systems gain nothing by direct writes, or rewrite larger blocks for them.
+inline bool suits_direct_writes(int file, std::size_t page_bytes) noexcept {
+  struct statfs on {};
+  if (::fstatfs(file, &on) != 0 || block_bytes(on) != page_bytes) return false;
+  const auto type = static_cast<file_system>(on.f_type);
+  return type == file_system::ext4 || type == file_system::xfs;
+}
+
+inline int bypass_page_cache(int file, bool bypasses) noexcept {
+  return ::fcntl(file, F_SETFL, bypasses ? O_DIRECT : 0);
+}
+
 /// Whether any process has the file open or mapped otherwise: the kernel grants a write lease only if none has. That
 /// proves nothing on overlayfs, where a mapping refers to the underlying file, or on a network file system.
 inline readers other_readers(int file) noexcept {
@@ -135,6 +147,8 @@ inline int allocate(int /*file*/, off_t /*offset*/, off_t /*length*/) noexcept {
 }
 
 inline void overwrite_in_place(int /*new_file*/) noexcept {}
+inline bool suits_direct_writes(int /*file*/, std::size_t /*page_bytes*/) noexcept { return false; }
+inline int bypass_page_cache(int /*file*/, bool /*bypasses*/) noexcept { return 0; }
 inline readers other_readers(int /*file*/) noexcept { return readers::unknown; }
 
 #endif

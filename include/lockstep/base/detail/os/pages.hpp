@@ -22,7 +22,12 @@ inline bool load_pages(void* first, std::size_t bytes) noexcept {
 /// Frees writable anonymous pages, which then read as zeros.
 inline void clear_pages(void* first, std::size_t bytes) noexcept { (void)::madvise(first, bytes, MADV_DONTNEED); }
 
+/// Asks for memory that is contiguous for a device. The system may ignore that.
+inline void prefer_huge_pages(void* first, std::size_t bytes) noexcept { (void)::madvise(first, bytes, MADV_HUGEPAGE); }
+
 #else
+
+inline void prefer_huge_pages(void* /*first*/, std::size_t /*bytes*/) noexcept {}
 
 inline bool load_pages(void* /*first*/, std::size_t /*bytes*/) noexcept { return true; }
 
