@@ -49,7 +49,7 @@ if(EXISTS "${PROJECT_SOURCE_DIR}/examples/prkdb")
   list(TRANSFORM prkdb_kit_sources REPLACE "cpp$" "hpp" OUTPUT_VARIABLE prkdb_kit_headers)
   foreach(file IN LISTS prkdb_headers prkdb_kit_headers prkdb_core_sources prkdb_node_sources prkdb_http_sources
                         prkdb_kit_sources prkdb_monitoring_sources
-               ITEMS kit/data_directory.hpp kit/environment.hpp prkdb/sources.cmake prkdb/page.html
+               ITEMS kit/data_directory.hpp kit/environment.hpp kit/log_writes.hpp prkdb/sources.cmake prkdb/page.html
                      kit/http/page.cmake kit/http/page.css kit/http/page.js kit/http/page.hpp.in)
     cmake_path(GET file PARENT_PATH folder)
     install(FILES "examples/${file}" DESTINATION "${lockstep_cmake_dir}/prkdb/${folder}")

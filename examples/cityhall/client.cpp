@@ -3,6 +3,7 @@
 #include "cityhall/positions.hpp"
 #include "kit/converse.hpp"
 #include "kit/load/bench.hpp"
+#include "kit/log_writes.hpp"
 #include "kit/value_argument.hpp"
 
 #include <lockstep/service/request_batches.hpp>
@@ -157,7 +158,7 @@ void print_item(const change_item& item, const client_command& command, bool wat
   write_out(line + "\n");
 }
 
-exit_code print_status(const status_reply& reply, const client_command& command) {
+exit_code print_status(const status_reply& reply, std::optional<bool> is_direct, const client_command& command) {
   examples::report report;
   report.add("Role", reply.role)
       .add("Health", reply.health)
@@ -167,6 +168,7 @@ exit_code print_status(const status_reply& reply, const client_command& command)
       .add("Position", to_json(reply.at), shown(reply.at))
       .add("Leader", reply.leader);
   if (reply.role == "leader") report.add("Replicas", reply.followers);
+  if (is_direct) report.add("Log Writes", examples::way_of_writing(*is_direct));
   report.print(command.format);
   return is_well(reply.health) ? exit_code::ok : exit_code::negative;
 }
@@ -184,7 +186,9 @@ awaitable<void> ask(real::env& env, const client_command& command, method which,
     code = print_value(node.reply<get_reply>(), command);
   } else if (which == status_method) {
     co_await node.call(which, std::string_view());
-    code = print_status(node.reply<status_reply>(), command);
+    byte_buffer is_direct;  // stays empty at an older node
+    (void)co_await server.rpc.call(log_writes_method, {}, is_direct, command.timeout);
+    code = print_status(node.reply<status_reply>(), from_flat<bool>(is_direct.view()), command);
   } else if (which == promote_method) {
     co_await node.call(which, command.forces);
     const auto loss = node.reply<std::string>();

@@ -17,7 +17,8 @@ enum method : std::uint32_t {
   watch_method,
   status_method,
   promote_method,
-  put_many_method  ///< a batch of puts, see lockstep/service/batch_format.hpp; the answers are empty
+  put_many_method,   ///< a batch of puts, see lockstep/service/batch_format.hpp; the answers are empty
+  log_writes_method  ///< answers a bool: the log writes directly
 };
 
 /// The error codes of the handlers; see rpc_status::remote_code().

@@ -32,6 +32,7 @@ class service {
     methods.on(put_many_method, std::bind_front(&service::put_many, this));
     methods.on(get_method, std::bind_front(&service::get, this));
     methods.on(status_method, std::bind_front(&service::status, this));
+    methods.on(log_writes_method, std::bind_front(&service::log_writes, this));
     methods.on(promote_method, std::bind_front(&service::promote, this));
     methods.on_stream(scan_method, std::bind_front(&service::scan, this));
     methods.on_stream(watch_method, std::bind_front(&service::follow, this));
@@ -236,6 +237,11 @@ class service {
     const kv_state& now = store_.data();
     write_flat(out.body(), status_reply{is_leader() ? "leader" : "replica", now.at(), now.counts(), now.pairs().size(),
                                         node_.followers().count(), leader_clients(), health()});
+    co_return;
+  }
+
+  awaitable<void> log_writes(const rpc_request& /*call*/, rpc_reply& out) {
+    write_flat(out.body(), node_.log().writes_directly());
     co_return;
   }
 

@@ -1,5 +1,6 @@
 // The status of a node for live_ctl, its page and Prometheus.
 #include "kit/http/metric_families.hpp"
+#include "kit/log_writes.hpp"
 #include "kit/output.hpp"
 #include "live_files/content_hash.hpp"
 #include "live_files/event_text.hpp"
@@ -99,6 +100,7 @@ node::json node::status() {
   for (const deletion_run& each : self_.space().files.deleted()) {
     if (each.is_mass() && is_recent(each, env_.wall_now(), 24h)) told["mass_deletions"].push_back(describe(each));
   }
+  told["log_writes"] = examples::way_of_writing(self_.member().node().log().writes_directly());
   told["stored_bytes"] = self_.space().contents.bytes();
   told["received_bytes"] = self_.contents().counters().received_bytes;
   told["reused_bytes"] = self_.contents().counters().reused_bytes;

@@ -1,6 +1,7 @@
 #include "lockstep_ctl/commands.hpp"
 
 #include "kit/data_directory.hpp"
+#include "kit/log_writes.hpp"
 
 #include <lockstep/env/sleep.hpp>
 #include <lockstep/log/directory.hpp>
@@ -133,6 +134,10 @@ awaitable<void> commands::status() {
     if (route_.is_other(found)) seen.not_ready = other_group(found, route_.group());
     std::optional<raft::member_versions> versions;
     if (seen.id != 0) versions = co_await versions_at(found.at);
+    reply writes;
+    if (seen.id != 0 && given_.output == examples::output_format::json)
+      writes = co_await route_.inquire(found.at, raft::log_writes_method);
+    const std::optional<bool> is_direct = read_value<bool>(writes.result.view());
     const char* const role = seen.id != each.first ? "unknown"
                              : seen.leads          ? "leader"
                              : seen.votes          ? "voter"
@@ -153,6 +158,7 @@ awaitable<void> commands::status() {
     row["group"] = seen.group == 0 ? json() : json(raft::name_of(seen.group));
     row["version"] = versions ? json(versions->effective) : json();
     row["program_version"] = versions ? json(versions->own) : json();
+    row["log_writes"] = is_direct ? json(examples::way_of_writing(*is_direct)) : json();
   }
   if (given_.output == examples::output_format::json) {
     print_json(rows);

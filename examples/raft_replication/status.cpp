@@ -1,6 +1,8 @@
 // A replica's status and readiness.
 #include "raft_replication/replica.hpp"
 
+#include "kit/log_writes.hpp"
+
 #include <fmt/format.h>
 
 namespace lockstep::raft_replication {
@@ -144,6 +146,7 @@ json replica::status() const {
   report["ready"] = why_not.empty();
   report["not_ready"] = why_not.empty() ? json() : json(why_not);
   report["data_dir"] = options_.data_dir;
+  report["log_writes"] = examples::way_of_writing(all.writes_directly);
   report["group"] = all.group == 0 ? json() : json(raft::name_of(all.group));
   report["refused"] = all.refused.empty() ? json() : json(all.refused);
   report["uptime_s"] = seconds(env_.now() - began_);

@@ -49,6 +49,7 @@ std::string status_table(const json& status) {
       .add("Quorum", status["quorum"], fmt::format("{} of {}", text_of("quorum"), text_of("voters")))
       .add("Last election", status["last_election"])
       .add("Data directory", status["data_dir"]);
+  if (status.contains("log_writes")) report.add("Log writes", status["log_writes"]);
   if (const json refused = status.value("refused", json()); !refused.is_null()) report.add("Refused", refused);
   if (const json why_not = status.value("not_ready", json()); !why_not.is_null()) report.add("Not ready", why_not);
   std::string text = report.text();

@@ -1,5 +1,7 @@
 #include "prkdb/core/status.hpp"
 
+#include "kit/log_writes.hpp"
+
 namespace lockstep::prkdb {
 namespace {
 nlohmann::ordered_json text_or_null(const std::optional<std::string>& text) {
@@ -34,6 +36,7 @@ nlohmann::ordered_json node_status::state_json() const {
                               {"unapplied", unapplied},
                               {"min_followers", min_followers},
                               {"members", members},
+                              {"log_writes", examples::way_of_writing(writes_directly)},
                               {"followers", nlohmann::ordered_json::object()},
                               {"regions", nlohmann::ordered_json::object()}};
   for (const auto& [name, each] : followers)

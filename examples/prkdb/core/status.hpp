@@ -94,6 +94,7 @@ struct node_status {
   std::size_t learners = 0;
   std::uint64_t repairs = 0;                 ///< of its damaged files
   std::optional<double> clock_skew_seconds;  ///< between its clock and its leader's, once it is known
+  bool writes_directly = false;              ///< see basic_append_log::writes_directly()
 
   [[nodiscard]] const char* role() const;
   [[nodiscard]] nlohmann::ordered_json state_json() const;

@@ -130,6 +130,7 @@ class cluster_replicator final : public replicator {
   void describe(node_status& into) override {
     const raft::node_status now = raft_->status();
     into.epoch = now.core.term;
+    into.writes_directly = now.writes_directly;
     into.repairs = now.repairs;
     into.in_cluster = members_->own_role();
     into.voters = now.core.members.voters.incoming.size();

@@ -172,6 +172,7 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
       if (shipping_.counts(each)) into.members.push_back(each.name);
     }
     into.epoch = shipping_.latest().epoch;
+    into.writes_directly = log().writes_directly();
     into.repairs = shipping_.repairs();
     into.fenced = shipping_.is_fenced();
     const auto note = [&](const std::string& id, bool is_connected, index_t acked) {

@@ -95,7 +95,8 @@ void membership::serve_operators(rpc_service& on) {
 }
 
 std::string membership::objection_to(const raft::operator_request& asked) {
-  const bool only_looks = asked.method == raft::find_leader_method || asked.method == raft::member_view_method;
+  const bool only_looks = asked.method == raft::find_leader_method || asked.method == raft::member_view_method ||
+                          asked.method == raft::log_writes_method;
   try {
     node_.config.access.require(only_looks ? right::read : right::replicate, asked.token);
   } catch (const error& why) {

@@ -97,6 +97,7 @@ struct node_status {
   std::uint64_t repairs = 0;  ///< since open(): repaired ranges of records, replaced snapshots, and full node repairs
   bool unfilled = false;      ///< it was empty or removed, and does not vote until a leader has filled it
   bool lacks_room = false;    ///< its only `trouble` is a disk that is full except for the reserve
+  bool writes_directly = false;  ///< see basic_append_log::writes_directly()
 };
 
 /// The log or a snapshot is damaged, or lacks records that this node has acknowledged. The group will repair the node:

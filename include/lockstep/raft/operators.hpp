@@ -71,6 +71,8 @@ awaitable<void> answer_operator(basic_node_base<Env>& node, const operator_reque
     member_view seen = member_view_of(node.core().id(), node.status());
     if (not_ready) seen.not_ready = not_ready();
     write_value(out.body(), seen);
+  } else if (asked.method == log_writes_method) {
+    write_value(out.body(), node.log().writes_directly());
   } else if (asked.method == check_state_method) {
     co_await answer_check_state(node, limit, out);
   } else if (asked.method == own_snapshot_method) {

@@ -143,6 +143,8 @@ class basic_engine {
   [[nodiscard]] virtual bool operates_anywhere(std::uint32_t /*method*/) const { return false; }
   /// The member's answer to member_view_method, including why it is not ready.
   [[nodiscard]] virtual member_view view() = 0;
+  /// See basic_append_log::writes_directly().
+  [[nodiscard]] virtual bool writes_directly() const { return false; }
   /// The member's metrics in Prometheus' text format.
   [[nodiscard]] virtual std::string metrics_text() = 0;
   /// Reports the events that the engine derives from its state. @return when to call it again without a change.

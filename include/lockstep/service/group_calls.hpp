@@ -18,8 +18,9 @@
 //   L+11 own_snapshot nothing                                   | at |                              every member
 //   L+12 versions     nothing                                   a member_versions (base/values.hpp) every member
 //   L+13 resume_watch as 102; `after` came from this group id   a stream of items                   every member
+//   L+14 log_writes   nothing                                   | they are direct u8 |              every member
 //
-// Bare nodes and hosts serve 4, 5, 100, L+6, L+7 and L+11 inside L+8, and L+5 inside L+9; see raft/operators.hpp:
+// Bare nodes and hosts serve 4, 5, 100, L+6, L+7, L+11 and L+14 inside L+8, and L+5 inside L+9; see raft/operators.hpp:
 //
 //   L+8 operator         an operator_request (base/values.hpp)  the result of its method
 //   L+9 operator_backup  an operator_request                    a stream of items
@@ -82,6 +83,7 @@ enum group_method : std::uint32_t {
   own_snapshot_method = 0x4c53000b,
   versions_method = 0x4c53000c,
   resume_watch_method = 0x4c53000d,
+  log_writes_method = 0x4c53000e,
 };
 
 /// A group from restore_group() or recover_group() counts its terms from the next multiple of this. So every member

@@ -65,6 +65,7 @@ class fixed_engine final : public basic_engine<Env>, keepalive_log {
   [[nodiscard]] bool operates_anywhere(std::uint32_t method) const override {
     return method == change_method || method == transfer_method;
   }
+  [[nodiscard]] bool writes_directly() const override { return log().writes_directly(); }
   [[nodiscard]] member_view view() override;
   [[nodiscard]] std::string metrics_text() override;
   time_point report_events(time_point now) override;

@@ -45,6 +45,10 @@ void basic_serving_member<Env>::serve_clients() {
     write_value(out.body(), engine_->view());
     co_return;
   });
+  service_.on(log_writes_method, [this](const rpc_request&, rpc_reply& out) -> awaitable<void> {
+    write_value(out.body(), engine_->writes_directly());
+    co_return;
+  });
   if (const detail::service_rules* const rules = machine_.service) {
     service_.on(versions_method, [rules](const rpc_request&, rpc_reply& out) -> awaitable<void> {
       write_value(out.body(), member_versions{rules->own().version, rules->effective().version});

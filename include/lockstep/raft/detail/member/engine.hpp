@@ -65,6 +65,7 @@ class member_engine final : public basic_engine<Env>, replicated::detail::keepal
   }
 
   awaitable<group_answer> operate(std::uint32_t method, bytes_view arguments, duration limit) override;
+  [[nodiscard]] bool writes_directly() const override { return node_.log().writes_directly(); }
   [[nodiscard]] member_view view() override { return member_view_of(node_.core().id(), node_.status()); }
   [[nodiscard]] std::string metrics_text() override {
     return raft::metrics_text(node_.status(), machine_.table->size(), node_.vitals());

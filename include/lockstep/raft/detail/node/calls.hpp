@@ -206,6 +206,7 @@ node_status basic_node_base<Env>::status() const {
   const bool has_stalled_disk = made.trouble.empty() && node_.is_stalled();
   if (has_stalled_disk) made.trouble = lockstep::detail::stalled_disk_text;
   made.witness = node_.options().witness;
+  made.writes_directly = log().writes_directly();
   made.first = log().first_index();
   made.durable = log().acked().index;
   made.applied = applied();
