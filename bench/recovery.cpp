@@ -95,6 +95,41 @@ measurement verify(const std::string& directory) {
   return {seconds, 0, bytes};
 }
 
+// --- An empty page cache, as direct writes leave it
+
+void set_cached(const std::string& directory, bool is_cached) {
+  if (is_cached) return benchmark::DoNotOptimize(hash_files(directory));
+  for (const std::string& path : segment_files(directory)) {
+    const descriptor file(path, O_RDONLY);
+    if (::fdatasync(file.get()) != 0 || ::posix_fadvise(file.get(), 0, 0, POSIX_FADV_DONTNEED) != 0) throw_errno(path);
+  }
+}
+
+// A restart scans the last segment.
+measurement restart(const record_size& size, bool is_cached) {
+  const std::string directory = log_with_long_tail(size);
+  set_cached(directory, is_cached);
+  return scan(directory);
+}
+
+// A lagging follower's leader reads on its own thread, so each read's time is reported too.
+measurement read_for_follower(const record_size& size, bool is_cached) {
+  node on;
+  std::unique_ptr<append_log> log;
+  log_options options;
+  options.sync = sync_policy::never;
+  on.run(open_into(log, on.env, log_with_segments(size), options));
+  set_cached(log->directory(), is_cached);
+  measurement result{0, 0, 0};
+  for (append_log::read_place place; place.next <= log->last().index;) {
+    const stopwatch watch;
+    result.bytes += log->read(place, 256 << 10).bytes().size();
+    result.seconds += result.latencies.emplace_back(watch.seconds());
+  }
+  on.run(log->close());
+  return result;
+}
+
 // --- Open
 
 // The segments' size should make no difference, so they are small.
@@ -152,6 +187,10 @@ const bool registered = [] {
     add("recovery/scan/" + name + "/lockstep", 5, [size] { return scan(log_with_long_tail(size)); });
     add("recovery/verify/" + name + "/limit", 3, [size] { return hash_files(log_with_segments(size)); });
     add("recovery/verify/" + name + "/lockstep", 3, [size] { return verify(log_with_segments(size)); });
+    add("uncached/restart/" + name + "/limit", 1, [size] { return restart(size, true); });
+    add("uncached/restart/" + name + "/lockstep", 1, [size] { return restart(size, false); });
+    add("uncached/follower/" + name + "/limit", 1, [size] { return read_for_follower(size, true); });
+    add("uncached/follower/" + name + "/lockstep", 1, [size] { return read_for_follower(size, false); });
   }
   for (const std::size_t sealed : {10U, 100U, 1000U}) {
     const std::string what = "recovery/open/" + std::to_string(sealed) + "_sealed";
