@@ -41,6 +41,14 @@ class Ctl(GroupCase):
         by_name = self.addresses[0].replace(":", ".invalid:")
         self.assertEqual(self.output(*self.ctl_command("read", "get", '{"who": "ann"}', at=by_name)), "0\n")
 
+    @unittest.skipUnless(sys.platform == "linux", "needs GNU stat")
+    def test_status_names_the_way_of_writing(self) -> None:
+        self.found()
+        until(lambda: self.attempt(*self.ctl_command("status")).returncode == 0)
+        file_system = self.output("stat", "--file-system", "--format=%t %S", ".").strip()
+        way = "direct" if file_system in ("ef53 4096", "58465342 4096") else "buffered"  # ext4, XFS
+        self.assertEqual([row["log_writes"] for row in self.answer("-o", "json", "status")], [way] * 3)
+
     def test_the_vectors_reach_cpp_and_come_back(self) -> None:
         self.found(1)
         self.assertIn("\nread 1 get:{who:string} i64\n", self.output(*self.ctl_command("shape")))
