@@ -45,7 +45,7 @@ class Ctl(GroupCase):
     def test_status_names_the_way_of_writing(self) -> None:
         self.found()
         until(lambda: self.attempt(*self.ctl_command("status")).returncode == 0)
-        file_system = self.output("stat", "--file-system", "--format=%t %S", ".").strip()
+        file_system = self.output("stat", "--file-system", "--format=%t %S", str(self.root)).strip()
         way = "direct" if file_system in ("ef53 4096", "58465342 4096") else "buffered"  # ext4, XFS
         self.assertEqual([row["log_writes"] for row in self.answer("-o", "json", "status")], [way] * 3)
 
