@@ -5,6 +5,7 @@ usage: units.py list BUILD [COMMIT]   print the units, largest first; with COMMI
        units.py parse BUILD PATH...   check the syntax of these units or folders, with the build's compiler and flags
 
 A unit's own files are its source and all that this includes from the checkout, except the library's headers.
+A file that has only moved does not differ.
 """
 
 import json
@@ -73,7 +74,7 @@ def git_files(command: str, *arguments: str) -> set[Path]:
 def list_units(build: str, commit: str | None = None) -> None:
     files = {unit.source: unit.own_files() for unit in units_of(build)}
     if commit:
-        changed = git_files("diff", "--name-only", "--relative", commit, "--")
+        changed = git_files("diff", "--name-only", "--relative", "--find-renames=100%", "--diff-filter=r", commit, "--")
         changed |= git_files("ls-files", "--others", "--exclude-standard")
         files = {source: own for source, own in files.items() if own & changed}
     for source in sorted(files, key=lambda source: -sum(file.stat().st_size for file in files[source])):
