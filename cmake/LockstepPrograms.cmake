@@ -2,7 +2,7 @@
 # each as the user says. Otherwise a part is built where this is the main project and what the part needs is installed,
 # so that the library can be installed on a machine that has nothing but Asio and xxHash.
 
-set(LOCKSTEP_EXAMPLES "" CACHE STRING "Configure only these folders of examples/, and the kit; empty for all")
+set(LOCKSTEP_EXAMPLES "" CACHE STRING "Configure only these folders of examples/ or tools/, and the kit; empty for all")
 
 # Not cached: once the packages are there, the next configuration finds them.
 function(lockstep_choose part)

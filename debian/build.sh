@@ -26,7 +26,7 @@ scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 mkdir "$scratch/lockstep"
 tar -C "$checkout" -c CHANGELOG.md CMakeLists.txt LICENSE README.md cmake components debian docs examples \
-  include tests/mutants |
+  include tests/mutants tools |
   tar -C "$scratch/lockstep" -x
 (cd "$scratch/lockstep" && dpkg-buildpackage --build=binary --no-sign ${LOCKSTEP_BUILT:+--no-check-builddeps})
 

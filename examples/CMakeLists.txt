@@ -1,6 +1,6 @@
-# Drop a folder and it is built:
-#   examples/<name>/CMakeLists.txt  is added
-#   examples/<name>/<name>.cpp      without a CMakeLists.txt becomes the program <name>
+# Drop a folder into examples/ or tools/, and it is built:
+#   <name>/CMakeLists.txt  is added
+#   <name>/<name>.cpp      without a CMakeLists.txt becomes the program <name>
 # The target lockstep_examples builds every program below, and lockstep_example_<name> those of one folder.
 # lockstep_real_examples builds those without the simulator. All of them start from the precompiled kit/pch.hpp.
 
@@ -28,7 +28,7 @@ target_link_libraries(lockstep_examples_pch PUBLIC CLI11::CLI11 ${log_libraries}
 add_library(lockstep_examples_encrypted OBJECT EXCLUDE_FROM_ALL encrypted.cpp)
 target_link_libraries(lockstep_examples_encrypted PUBLIC lockstep::tls)
 
-file(GLOB examples CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}" *)
+set(examples ${lockstep_program_folders})
 if(LOCKSTEP_EXAMPLES)
   set(examples ${LOCKSTEP_EXAMPLES})
 endif()
@@ -40,12 +40,16 @@ add_custom_target(lockstep_real_examples)
 set(not_run_under_sanitizers simulated_ledger simulated_locks three_ways)
 set(every_target lockstep_examples_encrypted)
 foreach(example IN LISTS examples)
+  if(NOT example IN_LIST lockstep_program_folders)
+    continue()
+  endif()
+  set(folder "${lockstep_folder_of_${example}}")
   # A glob, so that a file that appears later is noticed.
-  file(GLOB rules CONFIGURE_DEPENDS ${example}/CMakeLists.txt)
-  file(GLOB single_source CONFIGURE_DEPENDS ${example}/${example}.cpp)
+  file(GLOB rules CONFIGURE_DEPENDS "${folder}/CMakeLists.txt")
+  file(GLOB single_source CONFIGURE_DEPENDS "${folder}/${example}.cpp")
   if(rules)
-    add_subdirectory(${example})
-    get_property(targets DIRECTORY ${example} PROPERTY BUILDSYSTEM_TARGETS)
+    add_subdirectory("${folder}" ${example})
+    get_property(targets DIRECTORY "${folder}" PROPERTY BUILDSYSTEM_TARGETS)
   elseif(single_source)
     add_executable(${example} ${single_source})
     target_link_libraries(${example} PRIVATE lockstep_compiled lockstep_examples_encrypted)

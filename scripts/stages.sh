@@ -3,7 +3,7 @@
 
 # In the order in which they run. A stage of the job `release` is too slow for CI. A stage's inputs are the build's own
 # files, and the paths that it names; pages count only where a name ends with .md.
-code='include components examples tests'
+code='include components examples tools tests'
 table="
   docs        static    $code docs template bench clients *.md
   changes     static    $code docs template bench clients conan vcpkg debian deploy scripts .ci .clang-format .clang-tidy
@@ -19,9 +19,9 @@ table="
   tests       release   $code bench clients deploy scripts
   sanitizers  release   $code
   upgrade     release   $code
-  histories   release   include components examples tests/histories
-  links       release   include components examples tests/links tests/support
-  soak        release   include components examples tests/links
+  histories   release   include components examples tools tests/histories
+  links       release   include components examples tools tests/links tests/support
+  soak        release   include components examples tools tests/links
   boost       release   $code clients
   arm         release   $code clients
   macos       release   include components examples template tests/portability

@@ -1,4 +1,4 @@
-# Drop a file and it is built. A *part* is a folder of tests/ or examples/:
+# Drop a file and it is built. A *part* is a folder of tests/, examples/ or tools/:
 #   tests/<part>/*.cpp, examples/<part>/tests/*.cpp      into <part>_tests
 #   tests/e2e/*.cpp, examples/<part>/tests/e2e/*.cpp     into <part>_e2e, which starts the real programs
 #   tests/allocation/*.cpp                               into lockstep_allocation_tests, which replaces malloc
@@ -161,15 +161,15 @@ set(e2e_libraries_of_chat chat chat_client)
 set(e2e_libraries_of_live_files live_files)
 set(e2e_libraries_of_raft_replication raft_replication lockstep_compiled_sim_blocks)  # it checks linearizability
 
-file(GLOB examples CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE "${PROJECT_SOURCE_DIR}/examples" ../examples/*)
+set(examples ${lockstep_program_folders})
 if(NOT LOCKSTEP_BUILD_EXAMPLES)
   set(examples "")
 elseif(NOT TARGET prkdb)
   list(REMOVE_ITEM examples prkdb)
 endif()
 foreach(example IN LISTS examples)
-  set(folder "${PROJECT_SOURCE_DIR}/examples/${example}/tests")
-  file(GLOB_RECURSE checks "${folder}/*.cpp" "${folder}/*.py" "${PROJECT_SOURCE_DIR}/examples/${example}/check.sh")
+  set(folder "${lockstep_folder_of_${example}}/tests")
+  file(GLOB_RECURSE checks "${folder}/*.cpp" "${folder}/*.py" "${lockstep_folder_of_${example}}/check.sh")
   if(TARGET lockstep_example_${example} AND checks)
     lockstep_part_needs(${example} lockstep_example_${example})
   endif()

@@ -14,7 +14,8 @@ def text_of(*patterns: str) -> str:
 
 
 def faults() -> Iterator[str]:
-    tests = re.findall(r"TEST(?:_[FP])?\(\s*(\w+),\s*(\w+)\)", text_of("tests/**/*.cpp", "examples/**/*.cpp"))
+    sources = text_of("tests/**/*.cpp", "examples/**/*.cpp", "tools/**/*.cpp")
+    tests = re.findall(r"TEST(?:_[FP])?\(\s*(\w+),\s*(\w+)\)", sources)
     known = {
         "test": [".".join(each) for each in tests],
         "scenario": re.findall(r'return \{"(\w+)", "', text_of("tests/scenarios/*.cpp")),

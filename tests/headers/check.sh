@@ -23,7 +23,7 @@ check_moved() {
   while read -r old new; do
     [ -f "$include/$new" ] || fail "moved.txt: $new does not exist"
     [ "$(cat "$include/$old")" = "#include \"$new\"" ] || fail "$old must be one line that includes $new"
-    if grep -rnF "#include \"$old\"" "$include" "$include/../examples"; then fail "include $new instead"; fi
+    if grep -rnF "#include \"$old\"" "$include" "$include"/../{examples,tools}; then fail "include $new instead"; fi
   done < <(moved)
   echo "$(moved | wc -l) old paths forward"
 }

@@ -9,7 +9,7 @@ fail() {
   exit 1
 }
 
-if grep -rn 'mutated(' include examples --include='*pp' --exclude=mutant.hpp; then fail "move these hooks to tests/mutants"; fi
+if grep -rn 'mutated(' include examples tools --include='*pp' --exclude=mutant.hpp; then fail "move these hooks to tests/mutants"; fi
 grep -ho 'mutant::[a-z_0-9]*' tests/mutants/*.mutants | sed 's/.*:://' | sort -u >"$scratch/hooked"
 sed -n 's/^ *[A-Z_]*(\([a-z_0-9]*\),.*/\1/p' include/lockstep/mutant/detail/*.hpp | sort >"$scratch/named"
 diff "$scratch/named" "$scratch/hooked" || fail "the named mutants (<) and the hooked mutants (>) differ"

@@ -18,7 +18,7 @@ LEVEL = re.compile(r"^.*\blevel(?:_enum)?::(?:warn|err|critical)\b.*$", re.M)
 
 @dataclass(frozen=True)
 class Call:
-    file: str  # below examples/
+    file: str  # from its program's folder on
     arguments: str
     text: str
 
@@ -47,9 +47,15 @@ def text_of(expression: str) -> str:
     return re.sub(r"\{[^{}]*\}", HOLE, HOLE.join(["", *literals, ""]))
 
 
-def sources(examples: Path) -> Iterator[tuple[str, str]]:
-    for path in sorted(examples.rglob("*.[ch]pp")):
-        name = path.relative_to(examples)
+def program_files(checkout: Path, pattern: str) -> Iterator[tuple[Path, Path]]:
+    """Yields each file of the examples and tools: its name from its program's folder on, and its path."""
+    for parent in (checkout / "examples", checkout / "tools"):
+        for path in sorted(parent.rglob(pattern)):
+            yield path.relative_to(parent), path
+
+
+def sources(checkout: Path) -> Iterator[tuple[str, str]]:
+    for name, path in program_files(checkout, "*.[ch]pp"):
         if "tests" not in name.parts:
             yield str(name), code_of(path)
 

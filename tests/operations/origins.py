@@ -65,8 +65,8 @@ SHIPPING = [
 OUTAGE = [Origin("include/lockstep/service/watch_outage.hpp", r'"no member serves', section="All programs")]
 RAFT_TROUBLE = "include/lockstep/raft/detail/node/context.hpp", r"if \(is_disk_full\(error.code\(\)\)\) health_"
 
-# The file below examples/, and the beginning of the call's arguments. An empty list: the call only passes on the
-# texts of other calls.
+# The file from its program's folder on, and the beginning of the call's arguments. An empty list: the call only
+# passes on the texts of other calls.
 ORIGINS: dict[tuple[str, str], list[Origin]] = {
     ("kit/encryption.cpp", '"{}", trouble'): [Origin("include/lockstep/tls.hpp", r'"; the last certificate')],
     ("kit/ready.cpp", '"{}", warning'): [Origin("include/lockstep/env/detail/listen_host.hpp", r"return where.host")],

@@ -12,7 +12,7 @@ import page
 from origins import LEVEL_USES, ORIGINS, SECTIONS, Origin
 
 TREE = Path(os.environ.get("LOCKSTEP_SOURCE", page.SOURCE))  # another checkout may be checked against this page
-SOURCES = dict(log_calls.sources(TREE / "examples"))
+SOURCES = dict(log_calls.sources(TREE))
 CALLS = [call for file, code in SOURCES.items() for call in log_calls.calls(file, code)]
 QUOTED = page.log_lines()
 

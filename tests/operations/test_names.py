@@ -5,7 +5,9 @@ import json
 import re
 import sys
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
+import log_calls
 import page
 from harness import Case, main, until
 from systems import Chat, CityHall, Live, Prkdb, PrkdbCluster, Raft, Sharded, System
@@ -119,11 +121,11 @@ class Names(Case):
         self.expect("flags", lambda: {at: names for each in PROGRAMS for at, names in self.flags_of(each).items()})
 
     def test_method_numbers(self) -> None:
-        headers = [*page.SOURCE.glob("examples/**/*.hpp"), page.SOURCE / "include/lockstep/service/group_calls.hpp"]
+        calls = Path("lockstep/service/group_calls.hpp")
+        headers = [*log_calls.program_files(page.SOURCE, "*.hpp"), (calls, page.SOURCE / "include" / calls)]
         found: dict[str, set[str]] = {}
-        for header in headers:
-            parts = header.relative_to(page.SOURCE).parts
-            owner = parts[2] if parts[1] == "kit" else parts[1]
+        for name, header in headers:
+            owner = name.parts[1] if name.parts[0] == "kit" else name.parts[0]
             found.setdefault(owner, set()).update(method_numbers(header.read_text()))
         self.expect("methods", lambda: found)
 

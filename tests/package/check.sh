@@ -22,7 +22,7 @@ check_install() {
   rm -rf "$work/source" "$work/user" "$work/moved"
   # Installs from a temporary copy, because the installed package must not need its source.
   copy_library "$work/source"
-  tar -C "$source" -c bench examples tests | tar -C "$work/source" -x
+  tar -C "$source" -c bench examples tests tools | tar -C "$work/source" -x
   command=$(grep '^g++ ' "$source/README.md")
   (cd "$work/source" && as_reader "$work/user" "$command") | grep -x '1: hello, log' || fail "the quickstart fails"
   command=$(readme_command "a prefix") # debian.sh runs it on a machine that has only Asio and xxHash

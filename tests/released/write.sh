@@ -170,7 +170,7 @@ stop
 pack lock_service locks-1 locks-2 locks-3
 
 # The second release had none of the files below.
-[ -d "$sources/examples/lockstep_ctl" ] || exit 0
+[ -d "$sources/examples/lockstep_ctl" ] || [ -d "$sources/tools" ] || exit 0
 
 # A backup of the Raft group, and a group of one that was restored from it.
 start_raft() { # ID DIRECTORY PEERS

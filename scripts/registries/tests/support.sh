@@ -87,7 +87,8 @@ expect_edited_header() { # INCLUDE_DIRECTORY
 
 mkdir "$scratch/checkout"
 tar -C "$source" -c --exclude conan/test_package/build --exclude CMakeUserPresets.json \
-  CMakeLists.txt LICENSE cmake components conan examples include tests/mutants vcpkg | tar -C "$scratch/checkout" -x
+  CMakeLists.txt LICENSE cmake components conan examples include tests/mutants tools vcpkg |
+  tar -C "$scratch/checkout" -x
 archive=$scratch/release.tar.gz
 tar -C "$scratch" -czf "$archive" --transform "s,^checkout,lockstep-$version," checkout
 cd "$scratch/checkout" || exit

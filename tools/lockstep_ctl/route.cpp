@@ -1,4 +1,4 @@
-#include "lockstep_ctl/route.hpp"
+#include "route.hpp"
 
 #include <lockstep/env/sleep.hpp>
 #include <lockstep/rpc/server.hpp>

@@ -7,7 +7,7 @@
 
 #include "kit/exit_codes.hpp"
 #include "kit/output.hpp"
-#include "lockstep_ctl/route.hpp"
+#include "route.hpp"
 
 namespace lockstep::ctl {
 

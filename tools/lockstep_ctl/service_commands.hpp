@@ -8,8 +8,8 @@
 #include <functional>
 #include <string>
 
+#include "commands.hpp"
 #include "kit/json/json_values.hpp"
-#include "lockstep_ctl/commands.hpp"
 
 namespace lockstep::ctl {
 

@@ -1,4 +1,4 @@
-#include "lockstep_ctl/commands.hpp"
+#include "commands.hpp"
 
 #include "kit/data_directory.hpp"
 #include "kit/log_writes.hpp"

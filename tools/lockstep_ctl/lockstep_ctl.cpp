@@ -1,6 +1,6 @@
 // lockstep-ctl: operates any Raft group: of raft::members, or of nodes that serve raft/operators.hpp.
-#include "lockstep_ctl/commands.hpp"
-#include "lockstep_ctl/service_commands.hpp"
+#include "commands.hpp"
+#include "service_commands.hpp"
 
 #include "kit/cli.hpp"
 #include "kit/converse.hpp"

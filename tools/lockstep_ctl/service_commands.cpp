@@ -1,4 +1,4 @@
-#include "lockstep_ctl/service_commands.hpp"
+#include "service_commands.hpp"
 
 #include <fmt/format.h>
 
