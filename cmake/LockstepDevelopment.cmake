@@ -185,8 +185,9 @@ if(CMAKE_BUILD_TYPE STREQUAL "Quick")
 endif()
 
 # The programs' folders by their names: lockstep_folder_of_<name> is the path of each of lockstep_program_folders.
+# The first of a name counts: examples/ also has links to small/, for paths that released manuals name.
 set(lockstep_program_folders "")
-foreach(place IN ITEMS examples tools)
+foreach(place IN ITEMS examples/small examples tools)
   set(parent "${PROJECT_SOURCE_DIR}/${place}")
   file(GLOB names CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE "${parent}" "${parent}/*")
   foreach(name IN LISTS names)
@@ -196,4 +197,5 @@ foreach(place IN ITEMS examples tools)
     endif()
   endforeach()
 endforeach()
+list(REMOVE_ITEM lockstep_program_folders small)
 list(SORT lockstep_program_folders)

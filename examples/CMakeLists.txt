@@ -1,4 +1,4 @@
-# Drop a folder into examples/ or tools/, and it is built:
+# Drop a folder into examples/, examples/small/ or tools/, and it is built:
 #   <name>/CMakeLists.txt  is added
 #   <name>/<name>.cpp      without a CMakeLists.txt becomes the program <name>
 # The target lockstep_examples builds every program below, and lockstep_example_<name> those of one folder.

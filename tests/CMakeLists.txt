@@ -1,4 +1,4 @@
-# Drop a file and it is built. A *part* is a folder of tests/, examples/ or tools/:
+# Drop a file and it is built. A *part* is a folder of tests/, examples/, examples/small/ or tools/:
 #   tests/<part>/*.cpp, examples/<part>/tests/*.cpp      into <part>_tests
 #   tests/e2e/*.cpp, examples/<part>/tests/e2e/*.cpp     into <part>_e2e, which starts the real programs
 #   tests/allocation/*.cpp                               into lockstep_allocation_tests, which replaces malloc

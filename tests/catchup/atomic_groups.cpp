@@ -1,5 +1,5 @@
-// Atomic groups in the simulator: in a mirror, and in examples/blocks/ledger.hpp.
-#include "../../examples/blocks/ledger.hpp"
+// Atomic groups in the simulator: in a mirror, and in examples/small/blocks/ledger.hpp.
+#include "../../examples/small/blocks/ledger.hpp"
 #include "mirrored_log.hpp"
 
 #include <sstream>

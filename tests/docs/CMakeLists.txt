@@ -13,7 +13,7 @@ function(lockstep_add_page_test name label)
   set_tests_properties(docs.${name} PROPERTIES LABELS ${label} TIMEOUT 600 COST 10)
 endfunction()
 
-set(examples "${PROJECT_SOURCE_DIR}/examples")
+set(examples "${PROJECT_SOURCE_DIR}/examples/small")
 set(bin "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
 foreach(example IN ITEMS blocks replicated_counter ordered_lines job_queue thermometer sharded_kv tasks)
   lockstep_add_page_test(${example} e2e.${example} "${examples}/${example}/check.sh" "${bin}/${example}")

@@ -1,12 +1,13 @@
 #!/bin/sh
-# No example includes another, and each system is assembled by one short file, which its README names first.
+# No example or tool includes another, and each system is assembled by one short file, which its README names first.
 # Usage: check_examples.sh SOURCE_DIR
 set -eu
 cd "$1/examples"
 
 status=0
-others=$(printf '%s|' */ | tr -d /)
-for folder in */; do
+others=$(basename -a ./*/ small/*/ ../tools/*/ | tr '\n' '|')
+for folder in */ small/*/ ../tools/*/; do
+  [ "$folder" != small/ ] || continue
   grep -rE --include='*.?pp' "^#include [<\"](\.\./)*(${others%|})/" "$folder" |
     grep -vE "#include [<\"](kit/|$folder)" && status=1
 done

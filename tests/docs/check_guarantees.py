@@ -10,7 +10,7 @@ PAGE = "docs/guarantees.md"
 
 
 def text_of(*patterns: str) -> str:
-    return "\n".join(file.read_text() for pattern in patterns for file in ROOT.glob(pattern))
+    return "\n".join(file.read_text() for pattern in patterns for file in ROOT.glob(pattern) if not file.is_symlink())
 
 
 def faults() -> Iterator[str]:

@@ -57,18 +57,18 @@ while read -r source most; do
   fi
 done <<LIMITS
 examples/quickstart/quickstart.cpp 25
-examples/lock_service/locks.hpp 42
-examples/lock_service/lock_service.cpp 18
-examples/thermometer/thermometer.cpp 60
-examples/mirrored_log/mirrored_log.cpp 65
-examples/tickets/tickets.hpp 60
-examples/tickets/simulated_tickets.cpp 40
-examples/three_ways/guest_book.hpp 20
-examples/ordered_lines/ordered_lines.cpp 115
-examples/blocks/exchange.hpp 35
-examples/blocks/ledger.hpp 20
-examples/blocks/elected_job.hpp 25
-examples/blocks/one_port.hpp 40
+examples/small/lock_service/locks.hpp 42
+examples/small/lock_service/lock_service.cpp 18
+examples/small/thermometer/thermometer.cpp 60
+examples/small/mirrored_log/mirrored_log.cpp 65
+examples/small/tickets/tickets.hpp 60
+examples/small/tickets/simulated_tickets.cpp 40
+examples/small/three_ways/guest_book.hpp 20
+examples/small/ordered_lines/ordered_lines.cpp 115
+examples/small/blocks/exchange.hpp 35
+examples/small/blocks/ledger.hpp 20
+examples/small/blocks/elected_job.hpp 25
+examples/small/blocks/one_port.hpp 40
 LIMITS
 
 python3 -B tests/docs/check_guarantees.py || status=1

@@ -40,7 +40,7 @@ def under(engine: str, scratch: pathlib.Path) -> pathlib.Path:
     folder = scratch / engine
     folder.mkdir()
     for name in ("lock_service.cpp", "locks.hpp"):
-        text = (SOURCES / "examples/lock_service" / name).read_text()
+        text = (SOURCES / "examples/small/lock_service" / name).read_text()
         text = text.replace("raft::service<", f"{engine}::service<").replace("raft/service.hpp", f"{engine}/service.hpp")
         (folder / name).write_text(text.replace("raft::", "replicated::"))
     return folder / "lock_service.cpp"
@@ -75,10 +75,10 @@ def print_table(compiler: list[str], scratch: pathlib.Path) -> None:
     print(f"Asio alone: {unit:.1f} s\n")
     print("| program | header-only | with `lockstep::compiled` | and precompiled |\n|---|---|---|---|")
     for name, kind in PROGRAMS.items():
-        source = SOURCES / "examples" / name / f"{name}.cpp"
+        (source,) = SOURCES.glob(f"examples/**/{name}/{name}.cpp")
         print(f"| `{name}`, {kind} | {cell(source, [])} | {cell(source, SEPARATE)} | {cell(source, precompiled)} |", flush=True)
     others = {f"the same under {name}": under(name.split()[-1], scratch) for name in ("shipping", "the sequencer")}
-    others["`guests`, a `shipping::member`"] = SOURCES / "examples/blocks/guests.cpp"
+    others["`guests`, a `shipping::member`"] = SOURCES / "examples/small/blocks/guests.cpp"
     for name, source in others.items():
         print(f"| {name} | | {cell(source, SEPARATE)} | |", flush=True)
     blocks = scratch / "blocks.cpp"

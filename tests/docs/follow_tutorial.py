@@ -2,7 +2,7 @@
 """Follows docs/tutorial.md from its first command to its last, and the pages that continue with its project.
 
 usage: follow_tutorial.py           does so in a copy of this checkout, with an empty compiler cache: it takes minutes
-       follow_tutorial.py --edits   only makes the page's edits, and compares the result with examples/tutorial
+       follow_tutorial.py --edits   only makes the page's edits, and compares the result with examples/small/tutorial
 
 reader.py says how the commands are run. A `cpp` block is an edit, and its first line says where it goes.
 """
@@ -52,7 +52,7 @@ def edit(project: Path, block: str) -> None:
 
 def compare_with_finished(project: Path) -> None:
     for name in ("service.hpp", "main.cpp", "simulated.cpp"):
-        path = f"examples/tutorial/{name}"
+        path = f"examples/small/tutorial/{name}"
         finished, edited = (file.read_text().splitlines(keepends=True) for file in (SOURCE / path, project / name))
         if finished != edited:
             sys.exit("".join(difflib.unified_diff(finished, edited, path, "the template with the tutorial's edits")))

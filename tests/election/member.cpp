@@ -1,6 +1,6 @@
 #include "lockstep/election/member.hpp"
 
-#include "../../examples/blocks/elected_job.hpp"
+#include "../../examples/small/blocks/elected_job.hpp"
 #include "sim_trio.hpp"
 
 #include <sstream>

@@ -51,7 +51,8 @@ def program_files(checkout: Path, pattern: str) -> Iterator[tuple[Path, Path]]:
     """Yields each file of the examples and tools: its name from its program's folder on, and its path."""
     for parent in (checkout / "examples", checkout / "tools"):
         for path in sorted(parent.rglob(pattern)):
-            yield path.relative_to(parent), path
+            if not path.is_symlink():
+                yield Path(str(path.relative_to(parent)).removeprefix("small/")), path
 
 
 def sources(checkout: Path) -> Iterator[tuple[str, str]]:

@@ -62,7 +62,7 @@ check_find_package() {
   grep -q "lockstep_DIR:PATH=$work/moved/" "$project/build/CMakeCache.txt" || fail "another lockstep was found"
   "$project/replicates.sh" "$project/build/lock_service"
   "$project/replicates.sh" "$project/build/compiled_locks"
-  "$source/examples/ordered_lines/check.sh" "$project/build/ordered_lines"
+  "$source/examples/small/ordered_lines/check.sh" "$project/build/ordered_lines"
   if find "$project/build" -name 'sequencer.cpp.o' | grep .; then fail "lockstep::compiled has built the sequencer"; fi
   run_quickstart "$project/build"
   check_requested_versions

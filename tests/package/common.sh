@@ -28,5 +28,6 @@ copy_library() { # DIRECTORY
 copy_consumer() { # DIRECTORY
   mkdir -p "$1"
   cp "$here"/consumer/* "$source"/examples/quickstart/quickstart.cpp \
-    "$source"/examples/lock_service/{lock_service.cpp,locks.hpp} "$source"/examples/ordered_lines/ordered_lines.cpp "$1"
+    "$source"/examples/small/lock_service/{lock_service.cpp,locks.hpp} \
+    "$source"/examples/small/ordered_lines/ordered_lines.cpp "$1"
 }

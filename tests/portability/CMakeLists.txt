@@ -6,8 +6,8 @@ endif()
 lockstep_add_tests(beast_tests unit portability SOURCES beast.cpp LIBRARIES lockstep_compiled)
 
 # The short examples compile in this mode too.
-set(patterns quickstart thermometer mirrored_log lock_service tickets upgraded_bank tasks)
-list(TRANSFORM patterns REPLACE ".+" "${PROJECT_SOURCE_DIR}/examples/\\0/*.cpp")
-file(GLOB lessons CONFIGURE_DEPENDS ${patterns})
+set(patterns thermometer mirrored_log lock_service tickets upgraded_bank tasks)
+list(TRANSFORM patterns REPLACE ".+" "${PROJECT_SOURCE_DIR}/examples/small/\\0/*.cpp")
+file(GLOB lessons CONFIGURE_DEPENDS "${PROJECT_SOURCE_DIR}/examples/quickstart/*.cpp" ${patterns})
 add_library(lockstep_lessons OBJECT ${lessons})
 lockstep_use_precompiled(lockstep_lessons lockstep_tests_pch)

@@ -1,7 +1,7 @@
 // stored_states shipping|sequencer FIRST LAST: runs three members in the current folder, adds the guests with these
 // numbers, and prints each member's guests as one line. write.sh builds it against a release, and the tests against
 // this checkout.
-#include "three_ways/guest_book.hpp"
+#include "small/three_ways/guest_book.hpp"
 
 #include <lockstep/run.hpp>
 #include <lockstep/sequencer/state_member.hpp>

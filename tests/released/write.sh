@@ -107,7 +107,7 @@ for mode in default quorum raft; do
 done
 
 # The first release had none of the stores below.
-[ -d "$sources/examples/sharded_kv" ] || exit 0
+[ -d "$sources/examples/sharded_kv" ] || [ -d "$sources/examples/small" ] || exit 0
 
 "$here/write_live_files.sh" "$bin" "$to/live_files.tar.xz" 127.77.0.10:8001
 "$here/write_prkdb.sh" "$bin" "$to/prkdb.tar.xz"
@@ -150,7 +150,7 @@ int main(int argc, char** argv) {
 END
 compile() { # SOURCE PROGRAM
   clang++ -std=c++20 -DASIO_HAS_CO_AWAIT=1 -DASIO_HAS_STD_COROUTINE=1 -I"$sources/include" -I"$sources/examples" \
-    -I"$sources/examples/lock_service" "$1" -pthread -o "$2"
+    -I"$sources/examples/lock_service" -I"$sources/examples/small/lock_service" "$1" -pthread -o "$2"
 }
 compile eager_locks.cpp eager_locks
 start_members() { # PROGRAM

@@ -1,6 +1,6 @@
-// Senders and subscribers of examples/blocks/exchange.hpp through faults, an emptied or older disk, and the loss of a
-// member.
-#include "blocks/exchange.hpp"
+// Senders and subscribers of examples/small/blocks/exchange.hpp through faults, an emptied or older disk, and the loss
+// of a member.
+#include "small/blocks/exchange.hpp"
 
 #include "scenarios.hpp"
 

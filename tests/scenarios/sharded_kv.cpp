@@ -1,10 +1,10 @@
-// The sharded store of examples/sharded_kv: hosts of many Raft groups that share connections and a journal. Every key
-// is linearizable, and all shards serve again with any majority of the machines. Some runs have slow links
+// The sharded store of examples/small/sharded_kv: hosts of many Raft groups that share connections and a journal. Every
+// key is linearizable, and all shards serve again with any majority of the machines. Some runs have slow links
 // throughout, and end with bursts: first beside crashes and changes of members, then alone and without an election.
 #include "scenarios.hpp"
 
-#include "sharded_kv/client.hpp"
-#include "sharded_kv/store.hpp"
+#include "small/sharded_kv/client.hpp"
+#include "small/sharded_kv/store.hpp"
 
 #include "lockstep/sim/check/linearizability.hpp"
 

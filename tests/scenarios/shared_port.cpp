@@ -1,5 +1,5 @@
-// examples/blocks/one_port.hpp through faults, an emptied disk, and the loss of a member.
-#include "blocks/one_port.hpp"
+// examples/small/blocks/one_port.hpp through faults, an emptied disk, and the loss of a member.
+#include "small/blocks/one_port.hpp"
 
 #include "scenarios.hpp"
 

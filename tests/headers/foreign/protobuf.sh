@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds examples/protobuf, and runs test_protobuf.py on it. LOCKSTEP_BIN is the folder of lockstep-ctl.
+# Builds examples/small/protobuf, and runs test_protobuf.py on it. LOCKSTEP_BIN is the folder of lockstep-ctl.
 #
 #   protobuf.sh COMPILER [FLAG...]
 set -euo pipefail
@@ -8,7 +8,7 @@ source "$(dirname "$0")/../common.sh"
 
 root=$(dirname "$include")
 use_compiler "$@" -std=c++20 -isystem "$scratch"
-cd "$root/examples/protobuf"
+cd "$root/examples/small/protobuf"
 protoc --cpp_out="$scratch" --python_out="$scratch" catalog.proto
 "${compile[@]}" -w -c "$scratch/catalog.pb.cc" -o "$scratch/messages.o"
 "${compile[@]}" catalog.cpp "$scratch/messages.o" -lprotobuf -o "$scratch/catalog"

@@ -1,4 +1,4 @@
-"""The claims of docs/protobuf.md, on three processes of examples/protobuf. protobuf.sh builds and runs it."""
+"""The claims of docs/protobuf.md, on three processes of examples/small/protobuf. protobuf.sh builds and runs it."""
 
 import os
 import sys
@@ -36,7 +36,7 @@ class Catalog(Case):
         return bytes(answer, "utf-8", "surrogateescape")
 
     def test_python_and_cpp_call_by_the_names_of_messages(self) -> None:
-        self.assertIn("value: 250", self.output(sys.executable, "-B", f"{SOURCE}/examples/protobuf/put_tea.py"))
+        self.assertIn("value: 250", self.output(sys.executable, "-B", f"{SOURCE}/examples/small/protobuf/put_tea.py"))
         self.assertIn("value: 250", self.output("catalog"))
         self.assertIn("apply 0 Put:string string", self.client.shape())
 

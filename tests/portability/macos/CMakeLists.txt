@@ -23,9 +23,10 @@ function(add_examples library)
 endfunction()
 
 add_examples(tls quickstart/quickstart)
-add_examples(compiled_blocks blocks/frames thermometer/thermometer job_queue/job_queue mirrored_log/mirrored_log)
-add_examples(compiled blocks/guests replicated_counter/replicated_counter)
-add_examples(compiled_sequencer blocks/invoices ordered_lines/ordered_lines)
+add_examples(compiled_blocks small/blocks/frames small/thermometer/thermometer small/job_queue/job_queue
+             small/mirrored_log/mirrored_log)
+add_examples(compiled small/blocks/guests small/replicated_counter/replicated_counter)
+add_examples(compiled_sequencer small/blocks/invoices small/ordered_lines/ordered_lines)
 
 # The header-only program also gets the headers that no example includes.
 file(GLOB_RECURSE headers CONFIGURE_DEPENDS RELATIVE "${checkout}/include" "${checkout}/include/*.hpp")

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "kit/kv/kv.hpp"
-#include "sharded_kv/protocol.hpp"
+#include "protocol.hpp"
 
 #include <lockstep/env/sleep.hpp>
 #include <lockstep/raft/host.hpp>

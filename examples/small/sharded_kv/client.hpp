@@ -2,7 +2,7 @@
 #pragma once
 
 #include "kit/kv/kv_codec.hpp"
-#include "sharded_kv/protocol.hpp"
+#include "protocol.hpp"
 
 #include <lockstep/base/fields.hpp>
 #include <lockstep/env/sleep.hpp>

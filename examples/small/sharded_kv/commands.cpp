@@ -1,9 +1,9 @@
 // The client's commands: put, get, del, status and bench.
+#include "client.hpp"
 #include "kit/converse.hpp"
 #include "kit/load/bench.hpp"
 #include "kit/value_argument.hpp"
-#include "sharded_kv/client.hpp"
-#include "sharded_kv/program.hpp"
+#include "program.hpp"
 
 #include <fmt/format.h>
 

@@ -4,7 +4,7 @@
 # test runs.
 # Usage: check.sh LEDGER SIMULATED_LEDGER
 set -eu
-# shellcheck source=examples/ledger/nodes.sh
+# shellcheck source=examples/small/ledger/nodes.sh
 . "$(dirname "$0")/nodes.sh"
 
 lock() { # ID; until `end other`

@@ -3,7 +3,7 @@
 # count against the funds from version 2 on.
 # Usage: upgrade.sh RELEASED_LEDGER LEDGER
 set -eu
-# shellcheck source=examples/ledger/nodes.sh
+# shellcheck source=examples/small/ledger/nodes.sh
 . "$(dirname "$0")/nodes.sh"
 
 paid=0

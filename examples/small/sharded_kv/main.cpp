@@ -6,7 +6,7 @@
 #include "kit/operators.hpp"
 #include "kit/peers.hpp"
 #include "kit/value_argument.hpp"
-#include "sharded_kv/program.hpp"
+#include "program.hpp"
 
 #include <thread>
 

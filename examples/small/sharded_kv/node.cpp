@@ -1,12 +1,12 @@
 // sharded_kv node: runs one machine of the store.
+#include "client.hpp"
 #include "kit/doorkeeper.hpp"
 #include "kit/http/http_server.hpp"
 #include "kit/readiness_log.hpp"
 #include "kit/ready.hpp"
 #include "kit/run.hpp"
-#include "sharded_kv/client.hpp"
-#include "sharded_kv/program.hpp"
-#include "sharded_kv/store.hpp"
+#include "program.hpp"
+#include "store.hpp"
 
 #include <lockstep/env/env_threads.hpp>
 

@@ -1,8 +1,8 @@
 // sharded_kv backup and restore. A backup has one folder for each shard, which is a backup as lockstep-ctl takes it.
+#include "client.hpp"
 #include "kit/converse.hpp"
 #include "kit/data_directory.hpp"
-#include "sharded_kv/client.hpp"
-#include "sharded_kv/program.hpp"
+#include "program.hpp"
 
 #include <lockstep/raft/client.hpp>
 #include <lockstep/raft/host_options.hpp>

@@ -3,7 +3,7 @@
 # Usage: check.sh TASKS
 set -eu
 tasks=$1
-page=$(cd "$(dirname "$0")/../../docs" && pwd)/tasks.md
+page=$(cd "$(dirname "$0")/../../../docs" && pwd)/tasks.md
 scratch=$(mktemp -d)
 running=
 trap '[ -z "$running" ] || kill -9 "$running" 2>/dev/null || true; rm -rf "$scratch"' EXIT
