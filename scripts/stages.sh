@@ -77,7 +77,7 @@ stage_gcc() { scripts/brief_ctest.py --preset gcc; }
 stage_fuzz() { FUZZ_SEED=1 ./dev fuzz "${FUZZ_SECONDS:-30}"; }
 
 # The blocks that own buffers, files and sockets, and what runs the coroutines of all others.
-sanitized=(async base env frame log rpc cancellation scenarios)
+sanitized=(async base env frame log rpc tls cancellation scenarios)
 build_asan() {
   cmake --preset asan >/dev/null
   cmake --build --preset asan --target "${sanitized[@]/#/lockstep_part_}"

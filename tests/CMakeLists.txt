@@ -93,14 +93,22 @@ endfunction()
 
 # Each links only the compiled libraries that it needs, and so does not wait for the others.
 set(libraries_of_any lockstep_compiled_sim_blocks)
-set(libraries_of_env lockstep::tls)
-set(libraries_of_run lockstep::tls)
-foreach(block IN ITEMS host raft)
+foreach(block IN ITEMS env run tls)
+  set(libraries_of_${block} lockstep::tls)
+endforeach()
+foreach(block IN ITEMS host mux quorum raft storage)
   set(libraries_of_${block} lockstep_compiled_sim_raft)
 endforeach()
-foreach(block IN ITEMS cancellation election membership sequencer service state traces)
+foreach(block IN ITEMS cancellation election membership sequencer service shipping state traces)
   set(libraries_of_${block} lockstep_compiled_sim)
 endforeach()
+
+# These are too large for one unit. A group has the files whose names begin with its expression.
+set(groups_of_raft core node)
+set(groups_of_service clients)
+set(files_of_core core)
+set(files_of_node node)
+set(files_of_clients "command|request|session|thread_client|watch")
 
 file(GLOB blocks CONFIGURE_DEPENDS LIST_DIRECTORIES true RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}" *)
 list(REMOVE_ITEM blocks support allocation clients deploy docs e2e fuzz headers histories mutants operations package
@@ -112,14 +120,12 @@ foreach(block IN LISTS blocks)
   endif()
   lockstep_add_tests(${block}_tests unit ${block} WHOLE lockstep_tests SOURCES ${sources}
                      LIBRARIES ${libraries_of_${block}} ${libraries_of_any})
-  if(block STREQUAL "raft")  # too large for one unit
-    foreach(group IN ITEMS core node)
-      set(files ${sources})
-      list(FILTER files INCLUDE REGEX "/${group}[a-z_]*\\.cpp$")
-      lockstep_join_files(raft_tests_objects ${group} ${files})
-      list(REMOVE_ITEM sources ${files})
-    endforeach()
-  endif()
+  foreach(group IN LISTS groups_of_${block})
+    set(files ${sources})
+    list(FILTER files INCLUDE REGEX "/(${files_of_${group}})[a-z_]*\\.cpp$")
+    lockstep_join_files(${block}_tests_objects ${group} ${files})
+    list(REMOVE_ITEM sources ${files})
+  endforeach()
   lockstep_join_files(${block}_tests_objects rest ${sources})
 endforeach()
 

@@ -1,8 +1,8 @@
 // Two replicas of a key-value machine with sessions. One runs steadily. The other is repeatedly restored from snapshots
-// that were written while it applied commands. Both must respond as the model in tests/raft/session_traffic.hpp does.
+// that were written while it applied commands. Both must respond like the model in tests/service/session_traffic.hpp.
 #include "scenarios.hpp"
 
-#include "../raft/session_traffic.hpp"
+#include "../service/session_traffic.hpp"
 #include "kit/kv/kv.hpp"
 #include "lockstep/async/task_group.hpp"
 #include "lockstep/service/sessions.hpp"
