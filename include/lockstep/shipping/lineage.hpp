@@ -102,7 +102,7 @@ enum class held {
 };
 
 /// Whether a history holds the record `target`. Only the whole position identifies a record: a follower that has yet to
-/// rewind has other records at the same index, and two leaders may have the same epoch.
+/// truncate has other records at the same index, and two leaders may have the same epoch.
 ///
 /// If the history lacks the record, the epochs decide, since they never decrease. Records before `base` are compacted
 /// and cannot be compared: they count as held unless their epoch is later than base's.

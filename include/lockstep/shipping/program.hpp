@@ -128,10 +128,10 @@ class basic_program : public follower_events {
   virtual channel_options hello_to_leader() = 0;
   /// Runs after the handshake. @return the leader's lineage. @throws runtime_error: either side refuses the other.
   virtual awaitable<lineage> greet(basic_channel<Env>& leader) = 0;
-  /// Saves the records after `shared`, which the leader lacks. @throws to keep them instead.
+  /// Saves the records after `shared`, which the leader lacks, before the node truncates them. @throws to keep them.
   /// The state has them all, unless basic_store::holds(). If it has none of them then, the node saves them itself.
   virtual awaitable<void> give_up(index_t shared) = 0;
-  /// What this node does with writes that its leader lacks. By default it rewinds only for a later epoch.
+  /// What this node does with writes that its leader lacks. By default it truncates them only for a later epoch.
   [[nodiscard]] virtual lost_writes rule_for_lost_writes() const { return lost_writes::kept; }
   /// A snapshot begins to arrive. The node stores it, so by default this does nothing.
   awaitable<void> snapshot_begin(position, std::uint64_t) override { co_return; }

@@ -18,7 +18,7 @@ namespace lockstep::shipping {
 ///   DIR/parts                   see storage/detail/directory_parts.hpp
 ///   DIR/role                    see detail/role_file.hpp
 ///   DIR/acknowledged            see detail/acknowledgements.hpp
-///   DIR/set-aside-EPOCH-INDEX/  the state before a rewind that could not keep the log; a node can start on it
+///   DIR/set-aside-EPOCH-INDEX/  the state before a truncation that could not keep the log; a node can start on it
 ///   DIR/damaged-N/              see catchup/mend.hpp
 /// @endcode
 ///
@@ -111,13 +111,13 @@ class basic_store {
   }
   /// Completes when the log is durable, and is_settled(). Nothing may be appended meanwhile.
   awaitable<void> settle();
-  /// Removes the records after `last_kept`; see basic_snapshots::rewind().
+  /// Truncates the records after `last_kept`; see basic_snapshots::rewind().
   awaitable<void> truncate(index_t last_kept) {
     acknowledgements_.lower(snapshots_.can_rewind_to(last_kept) ? last_kept : 0);
     return snapshots_.rewind(last_kept);
   }
 
-  /// Saves the records that a rewind to `shared` would drop. Call settle() first. @return the path of the copy.
+  /// Saves the records that a truncation to `shared` would drop. Call settle() first. @return the path of the copy.
   awaitable<std::string> save_records_after(index_t shared);
   /// Saves the whole state in a directory on which a node can start. Call settle() first. @return its path.
   awaitable<std::string> set_aside();
@@ -155,7 +155,7 @@ class basic_store {
   visibility applies_ = visibility::durable;
   index_t held_after_ = ~index_t{0};
   typename log_type::read_place place_;
-  std::uint64_t place_rewinds_ = 0;
+  std::uint64_t place_truncations_ = 0;
   index_t last_old_ = 0;  // the log's end when the state was last reloaded
   time_point applied_at_{};
   std::string trouble_;
@@ -247,7 +247,7 @@ void basic_store<Env>::note_applied() {
 template <environment Env>
 void basic_store<Env>::apply_batch(const time_slice<Env>& slice) {
   const position before = state_.at();
-  if (std::exchange(place_rewinds_, log_->rewinds()) != log_->rewinds() || place_.next != before.index + 1) {
+  if (std::exchange(place_truncations_, log_->rewinds()) != log_->rewinds() || place_.next != before.index + 1) {
     place_ = {};
     place_.next = before.index + 1;
   }

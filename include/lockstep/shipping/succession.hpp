@@ -106,7 +106,7 @@ class succession {
   [[nodiscard]] static bool may_follow(const summary& self, const claim& leader);
   /// Decides whether the node truncates its records after `shared`, for a log whose latest claim is `source`.
   [[nodiscard]] static truncation truncation_for(const summary& self, const claim& source, index_t shared);
-  /// Whether truncation_for() allows it.
+  /// Whether the node may truncate them: truncation_for() does not refuse.
   [[nodiscard]] static bool may_rewind(const summary& self, const claim& source, index_t shared) {
     return truncation_for(self, source, shared) != truncation::refused;
   }

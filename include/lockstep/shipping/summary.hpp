@@ -23,10 +23,10 @@ enum class mandate : std::uint8_t { none, alone, backed };
 
 /// What a node does with writes that its leader lacks. It always saves them.
 enum class lost_writes : std::uint8_t {
-  kept,      ///< it rewinds only for a later epoch
+  kept,      ///< it truncates them only for a later epoch
   judged,    ///< basic_program::give_up() decides
-  merged,    ///< it rewinds, and the program hands them to the leader, so two histories never conflict
-  unwanted,  ///< it rewinds, and no leader fetches them
+  merged,    ///< it truncates them, and the program hands them to the leader, so two histories never conflict
+  unwanted,  ///< it truncates them, and no leader fetches them
 };
 
 /// As much of a node's log as another node needs to compare it with its own.

@@ -1,4 +1,6 @@
-// following: a follower's connections to its leader. It tries each address in turn, and rewinds what the leader lacks.
+// following: a follower's connections to its leader. It tries each address in turn.
+//
+// follow() finds the records that the leader lacks, and basic_node::truncate() in node_meetings.hpp truncates them.
 #pragma once
 
 #include "lockstep/catchup/follower.hpp"
@@ -234,7 +236,7 @@ class following final : follower_events {
     co_await checks_.introduce(leader.to_string());
   }
 
-  // Connects again at once after a rewind.
+  // Connects again at once after a truncation.
   awaitable<void> follow(const address& leader) {
     for (;;) {
       co_await store_.settle();

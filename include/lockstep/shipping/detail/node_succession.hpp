@@ -384,7 +384,7 @@ awaitable<void> basic_node<Env>::succeed(const std::vector<summary>& members, pr
   take({});
 }
 
-// A record that the source lacks may have the same index, until this node has rewound.
+// A record that the source lacks may have the same index, until this node has truncated it.
 template <environment Env>
 awaitable<void> basic_node<Env>::fetch_up_to(position last) {
   const auto is_there = [&] {

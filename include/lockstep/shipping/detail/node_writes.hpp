@@ -187,7 +187,7 @@ std::string basic_node<Env>::note_write_failure(const system_error& why, std::si
 template <environment Env>
 awaitable<void> basic_node<Env>::acknowledged(position at, std::size_t bytes, time_point deadline) {
   const bool needs_followers = followers_.are_awaited() || (!is_writer_ && min_followers() != 0);
-  const std::uint64_t rewinds = log().rewinds(), tenure = tenures_;
+  const std::uint64_t truncations = log().rewinds(), tenure = tenures_;
   intake_.on_appended(at.index);
   try {
     while (deadline != time_point::max() && disk_waits_.is_running() &&
@@ -216,7 +216,7 @@ awaitable<void> basic_node<Env>::acknowledged(position at, std::size_t bytes, ti
     if (is_cancelled(why.code())) throw;
     throw error(fault::outcome_unknown, std::string("cannot write: ") + why.what() + "; outcome unknown");
   }
-  if (is_acknowledged && state_.at().index >= at.index && rewinds == log().rewinds() && tenure == tenures_) {
+  if (is_acknowledged && state_.at().index >= at.index && truncations == log().rewinds() && tenure == tenures_) {
     has_acknowledged_ = is_writer_;
     co_return;
   }
