@@ -1,6 +1,15 @@
 // A node of a Raft group, without sessions or clients.
 //
-// To follow a proposal through the code, read raft/detail/node/replication.hpp.
+// Its six parts each own their state. They are in raft/detail/node/:
+//
+//   node_context    context.hpp    what the others share: the core, its driver, the files and the waiting callers
+//   node_applier    applier.hpp    applies committed records, and completes the proposals and reads that wait for them
+//   node_snapshots  snapshots.hpp  takes and installs snapshots, compacts the log, and keeps room on the disk
+//   node_admission  admission.hpp  decides when the node may take part in elections
+//   node_links      links.hpp      the connections with the other members
+//   node_repair     repair.hpp     replaces damaged records with the copies of other members
+//
+// To follow a proposal through the code, read replication.hpp there, and then applying.hpp.
 #pragma once
 
 #include "lockstep/async/recycled_frames.hpp"
