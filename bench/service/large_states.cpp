@@ -1,7 +1,7 @@
 // lockstep_bench_service [MEGABYTES]: what a large state costs a service's member. The default is 1000.
 //   - The start of a member whose state is in SQLite, against one with a hundredth of that state.
 //   - The longest time for which a snapshot of a cow_map holds the event loop, while the map is written to.
-#include "ledger/ledger.hpp"
+#include "small/ledger/ledger.hpp"
 
 #include <lockstep/run.hpp>
 
