@@ -6,11 +6,11 @@
 //   struct get {};
 //   struct account {
 //     std::int64_t balance = 0;
-//     std::int64_t apply(const add& wanted, const raft::context&) { return balance += wanted.amount; }
+//     std::int64_t apply(const add& wanted, const replicated::context&) { return balance += wanted.amount; }
 //     std::int64_t read(const get&) const { return balance; }
 //   };
 //   using accounts = raft::service<account, add, get>;
-//   const raft::cluster cluster("accounts", {{1, "10.0.0.1:7101"}, {2, "10.0.0.2:7101"}, {3, "10.0.0.3:7101"}});
+//   const replicated::cluster cluster("accounts", {{1, "10.0.0.1:7101"}, {2, "10.0.0.2:7101"}, {3, "10.0.0.3:7101"}});
 //
 //   co_await accounts::member(env, cluster, 1);              // on each of the three machines
 //
@@ -21,7 +21,8 @@
 //
 // `apply` changes the state, and must depend only on the state, the request and the context. Every member calls it once
 // per request, in the same order. `read` runs on one member, after it has applied all earlier requests. If the state
-// has `void session_ended(raft::session_id, const raft::context&)`, that is called when a client's session ends.
+// has `void session_ended(replicated::session_id, const replicated::context&)`, that is called when a client's session
+// ends.
 //
 // A state can publish its changes. `client.watch()` returns them in order, and reports a gap if some may be missing:
 //
@@ -30,7 +31,7 @@
 //   struct accounts {
 //     using change = balance_is;                             // what it publishes
 //     ...
-//     void apply(const add& wanted, const raft::context&, raft::publisher<balance_is>& out) {
+//     void apply(const add& wanted, const replicated::context&, replicated::publisher<balance_is>& out) {
 //       ...
 //       out.publish({wanted.owner, now}, wanted.owner);      // clients can filter by this topic
 //     }

@@ -5,7 +5,7 @@
 //   bully_quorum  the same with the majority gate, and a sequencer with quorum_acks
 //   raft
 // The first two must lose acknowledged messages; the second loses only those that its old leader accepted before it
-// stepped down. The others must lose none. The timeline's notes give the counts, which docs/sequencer.md shows.
+// stepped down. The others must lose none. The timeline's notes give the counts.
 #include "scenarios.hpp"
 
 #include "lockstep/base/fields.hpp"

@@ -1,4 +1,4 @@
-// What holds under Raft, the sequencer and a leader with followers alike. docs/choosing.md has the list.
+// What holds under Raft, the sequencer and a leader with followers alike. docs/engines.md has the list.
 #include "state/ways.hpp"
 
 #include "lockstep/sim.hpp"

@@ -6,7 +6,7 @@
 // Programs may rely on getting it from here.
 #include "lockstep/raft/hard_state_file.hpp"
 
-/// The earlier name of the layout of an elector's state.
+/// Superseded by the node_storage::state_layout of this type.
 template <>
 struct lockstep::raft::stored_hard_state<lockstep::election::stored_state>
     : node_storage::state_layout<election::stored_state> {};

@@ -21,7 +21,7 @@ using time_point = std::chrono::time_point<std::chrono::steady_clock, duration>;
 using wall_time = std::chrono::time_point<std::chrono::system_clock, duration>;
 
 /// Returns `start + delay`, clamped to the range of its type. Use it for a delay that a client has chosen, such as a
-/// lease that is added to a raft::log_time.
+/// lease that is added to a replicated::log_time.
 template <class Clock>
 constexpr std::chrono::time_point<Clock, duration> saturating_add(std::chrono::time_point<Clock, duration> start,
                                                                   duration delay) noexcept {

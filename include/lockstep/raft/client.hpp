@@ -9,11 +9,11 @@ namespace lockstep::raft {
 /// A client of a Raft group. It applies each command exactly once, despite leader changes and lost connections.
 ///
 /// @code
-///   raft::client_options options;
+///   replicated::client_options options;
 ///   options.cluster = "orders";
 ///   options.members = {address("10.0.0.1:7101"), address("10.0.0.2:7101"), address("10.0.0.3:7101")};
 ///   raft::client client(env, options);
-///   const raft::group_answer done = co_await client.apply(command, 5s);
+///   const replicated::group_answer done = co_await client.apply(command, 5s);
 ///   if (done.ok()) use(done.result.view());
 /// @endcode
 ///

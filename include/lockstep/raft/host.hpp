@@ -30,8 +30,8 @@ class basic_host_base {
   [[nodiscard]] channel_options hello() const { return connections_->hello(); }
   /// Serves the other machines on `port`. Call it before the server runs; close the server before destroying the host.
   void serve_on(basic_server<Env>& port);
-  /// Lets `lockstep-ctl --group N` operate each group, if the server has `methods` under raft::client_purpose. See
-  /// raft/operators.hpp. host_options::machines must include this machine.
+  /// Lets `lockstep-ctl --group N` operate each group, if the server has `methods` under replicated::client_purpose.
+  /// See raft/operators.hpp. host_options::machines must include this machine.
   void serve_operators(rpc_service& methods, operator_options options = operator_options());
 
   /// Connects to the other machines, and waits until close(). Call it once.

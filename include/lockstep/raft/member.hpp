@@ -54,7 +54,7 @@ inline std::function<void(const std::string&)> damage_events(std::function<void(
 ///   const auto member = co_await raft::member<kv>::open(env, options, machine);
 ///   group.spawn(serve(env, address("0.0.0.0:7101"), *member));
 ///   ...
-///   const raft::group_answer done = co_await member->apply(command, 2s);   // on any member
+///   const replicated::group_answer done = co_await member->apply(command, 2s);   // on any member
 /// @endcode
 ///
 /// Remote clients use raft/client.hpp. To serve their read(), the state machine provides `void read(bytes_view query,

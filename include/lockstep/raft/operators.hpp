@@ -131,7 +131,7 @@ struct node_operators {
 /// @code
 ///   rpc_service operators;
 ///   raft::serve_operators(env, operators, *node);
-///   server.on(raft::client_purpose, operators);
+///   server.on(replicated::client_purpose, operators);
 /// @endcode
 ///
 /// A raft::member serves these methods by itself, and a host has basic_host_base::serve_operators().

@@ -152,7 +152,7 @@ class basic_link {
 };
 
 using uplink = basic_link<real::env>;
-/// The old name of uplink. With `using namespace lockstep` it clashes with link() from `<unistd.h>`.
+/// Superseded by uplink. With `using namespace lockstep` this name clashes with link() from `<unistd.h>`.
 using link = uplink;
 #ifdef LOCKSTEP_SEPARATE_COMPILATION  // see lockstep/compiled.hpp
 extern template class basic_link<real::env>;

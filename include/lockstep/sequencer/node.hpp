@@ -47,7 +47,7 @@ struct lockstep::node_storage::state_layout<lockstep::sequencer::hard_state> {
     return (next.epoch > current.epoch || same_epoch) && (next.accepted >= current.accepted || next.lost);
   }
 };
-/// The earlier name of this layout.
+/// Superseded by the node_storage::state_layout of this type.
 template <>
 struct lockstep::raft::stored_hard_state<lockstep::sequencer::hard_state>
     : node_storage::state_layout<sequencer::hard_state> {};

@@ -14,7 +14,7 @@ namespace lockstep::sequencer {
 ///   sequencer::state_options options("bank", 1, {{1, address("10.0.0.1:5001")}, {2, address("10.0.0.2:5001")}, …});
 ///   const auto member = co_await sequencer::state_member::open(env, options, machine);
 ///   group.spawn(serve(env, *member, address("0.0.0.0:5001")));
-///   const raft::group_answer done = co_await member->apply(command, 2s);   // on any member
+///   const replicated::group_answer done = co_await member->apply(command, 2s);   // on any member
 /// @endcode
 ///
 /// Without member_options::quorum_acks, applied commands may leave the order. The machine is then rolled back to an
@@ -26,8 +26,8 @@ class basic_state_member final {
  public:
   /// Opens or creates the directory, and loads its snapshot into the machine.
   /// @param env, machine  outlive the member. The machine is in its state before the first command.
-  /// @throws as basic_member::open(), also when it is cancelled; raft::state_diverged, if an earlier start has ended
-  /// so.
+  /// @throws as basic_member::open(), also when it is cancelled; replicated::state_diverged, if an earlier start has
+  /// ended so.
   template <replicated::state_machine Machine>
   static awaitable<std::unique_ptr<basic_state_member>> open(Env& env, state_options options, Machine& machine) {
     return open_erased(env, std::move(options),
@@ -39,7 +39,7 @@ class basic_state_member final {
   /// Registers the connections between members with a server that does not run yet. serve() calls it.
   void serve_on(basic_server<Env>& port) { ordering_->serve_on(port); }
   /// Takes part in the group and takes snapshots, until close(). Call it once.
-  /// @throws what basic_member::run() throws; raft::apply_failed, raft::state_diverged.
+  /// @throws what basic_member::run() throws; replicated::apply_failed, replicated::state_diverged.
   awaitable<void> run() { return ordering_->run(); }
   /// Ends the waiting calls and run(), and closes the files and the connections. Idempotent.
   awaitable<void> close() { return ordering_->close(); }

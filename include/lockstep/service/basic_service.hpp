@@ -44,11 +44,11 @@ awaitable<T> read_snapshot(snapshot_source& source) {
 ///   struct get {};
 ///   struct account {
 ///     std::int64_t balance = 0;
-///     std::int64_t apply(const add& request, const raft::context&) { return balance += request.amount; }
+///     std::int64_t apply(const add& request, const replicated::context&) { return balance += request.amount; }
 ///     std::int64_t read(const get&) const { return balance; }
 ///   };
 ///   using accounts = raft::service<account, add, get>;
-///   const raft::cluster cluster("accounts", {{1, "10.0.0.1:7101"}, {2, "10.0.0.2:7101"}, {3, "10.0.0.3:7101"}});
+///   const replicated::cluster cluster("accounts", {{1, "10.0.0.1:7101"}, {2, "10.0.0.2:7101"}, {3, "10.0.0.3:7101"}});
 ///
 ///   co_await accounts::member(env, cluster, 1);              // on each of the three machines
 ///
@@ -116,7 +116,7 @@ struct basic_service {
   }
 
   /// Like member(), for a node that joins an existing group. It waits until a client adds it, first with
-  /// `client.untyped().change({raft::change_type::add_learner, 4, "10.0.0.4:7101"}, 5s)`, and then as a voter.
+  /// `client.untyped().change({replicated::change_type::add_learner, 4, "10.0.0.4:7101"}, 5s)`, and then as a voter.
   /// @param group  must include this member and its address.
   /// @throws invalid_argument outside Raft, where the members are fixed.
   template <environment Env>

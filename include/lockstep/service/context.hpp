@@ -1,4 +1,4 @@
-// The types that a service's state and its list of requests are written with. See raft/service.hpp.
+// The types that a service's state and its list of requests are written with. See lockstep/service.hpp.
 #pragma once
 
 #include "lockstep/base/detail/linkage.hpp"

@@ -38,7 +38,7 @@ concept service_machine = M::is_service;
 ///
 /// @code
 ///   kv::machine keys;                        // any state_machine
-///   raft::sessions machine(keys);            // a state_machine whose entries are session_requests
+///   replicated::sessions machine(keys);            // a state_machine whose entries are session_requests
 ///   machine.apply(next, response);
 /// @endcode
 ///

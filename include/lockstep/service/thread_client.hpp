@@ -26,7 +26,7 @@ namespace lockstep::replicated {
 /// A client of a service for programs without coroutines. It has its own thread, and any thread may call it.
 ///
 /// @code
-///   raft::thread_client<accounts> client(cluster);
+///   replicated::thread_client<accounts> client(cluster);
 ///   const std::int64_t balance = client.apply(add{5}).get();             // blocks, or keep the future
 ///   client.apply(add{5}, [](std::future<std::int64_t> done) { ... });    // done.get() returns or throws at once
 /// @endcode

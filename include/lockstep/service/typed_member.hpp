@@ -91,8 +91,8 @@ class local_calls final : public service_calls<Env> {
 ///
 /// @code
 ///   bank state("accounts.db");
-///   raft::member_options serving;
-///   serving.on_event = [](const raft::member_event& it) { spdlog::info("{}", it.text); };
+///   replicated::member_options serving;
+///   serving.on_event = [](const replicated::member_event& it) { spdlog::info("{}", it.text); };
 ///   const auto member = co_await banking::open(env, cluster, 1, state, "bank-1", raft::node_options(), serving);
 ///   member->while_leading([&] { return pay_interest(*member); });
 ///   tasks.spawn(member->run());

@@ -14,7 +14,7 @@ namespace lockstep::shipping {
 ///   shipping::member_options options("bank", 1, {{1, address("10.0.0.1:5001")}, {2, address("10.0.0.2:5001")}});
 ///   const auto member = co_await shipping::member::open(env, options, machine);
 ///   group.spawn(serve(env, *member, address("0.0.0.0:5001")));
-///   const raft::group_answer done = co_await member->apply(command, 2s);   // on any member
+///   const replicated::group_answer done = co_await member->apply(command, 2s);   // on any member
 ///   ...
 ///   const std::string loss = co_await member->promote();                   // on the next leader
 /// @endcode
@@ -30,7 +30,8 @@ class basic_member final {
   /// Opens or creates the directory. It repairs damaged files from the other members, which it waits for up to 10 s.
   /// @param env, machine  outlive the member. The machine is in its state before the first command.
   /// @throws system_error: wrong_cluster or wrong_node for the directory of another group, way or node; log_locked,
-  ///   corrupt, or the file system's error; raft::apply_failed; raft::state_diverged, if an earlier start has ended so.
+  ///   corrupt, or the file system's error; replicated::apply_failed; replicated::state_diverged, if an earlier start
+  ///   has ended so.
   /// Cancellation: closes what it has opened, and throws operation_aborted.
   template <replicated::state_machine Machine>
   static awaitable<std::unique_ptr<basic_member>> open(Env& env, member_options options, Machine& machine) {
@@ -43,7 +44,7 @@ class basic_member final {
   /// Registers the connections between members with a server that does not run yet. serve() calls it.
   void serve_on(basic_server<Env>& port) { ordering_->serve_on(port); }
   /// Leads or follows until close(). Call it once.
-  /// @throws the error of the disk, raft::apply_failed, raft::state_diverged.
+  /// @throws the error of the disk, replicated::apply_failed, replicated::state_diverged.
   awaitable<void> run() { return ordering_->run(); }
   /// Stops the member and closes its files. A leader first lets its connected followers finish, for as long as they
   /// make progress. Idempotent.

@@ -42,12 +42,12 @@ class change_reader;
 ///
 /// @code
 ///   struct prices {
-///     void apply(const raft::entry& next, byte_buffer& result) {
+///     void apply(const replicated::entry& next, byte_buffer& result) {
 ///       ...
 ///       feed.publish("gold", "1741.20");                 // a topic, and a body in the machine's own format
 ///     }
-///     raft::change_feed& changes() noexcept { return feed; }   // the node and the member call this
-///     raft::change_feed feed;
+///     replicated::change_feed& changes() noexcept { return feed; }   // the node and the member call this
+///     replicated::change_feed feed;
 ///   };
 /// @endcode
 ///

@@ -18,8 +18,8 @@ namespace lockstep::replicated {
 ///
 /// @code
 ///   struct store {
-///     raft::cow_map<std::string, std::string> all;      // was a std::map
-///     void apply(const put& it, const raft::context&) { all[it.key] = it.value; }
+///     replicated::cow_map<std::string, std::string> all;      // was a std::map
+///     void apply(const put& it, const replicated::context&) { all[it.key] = it.value; }
 ///   };
 /// @endcode
 ///

@@ -98,11 +98,11 @@ inline awaitable<void> read_whole(snapshot_source& source, mutable_bytes buffer)
 /// @code
 ///   struct counter {
 ///     std::uint64_t sum = 0;
-///     void apply(const raft::entry& next, byte_buffer& result);            // changes sum, appends the answer
-///     awaitable<void> snapshot(raft::snapshot_sink& sink);                 // writes what restore() reads
-///     awaitable<void> restore(raft::snapshot_source& source);
+///     void apply(const replicated::entry& next, byte_buffer& result);            // changes sum, appends the answer
+///     awaitable<void> snapshot(replicated::snapshot_sink& sink);                 // writes what restore() reads
+///     awaitable<void> restore(replicated::snapshot_source& source);
 ///   };
-///   static_assert(raft::state_machine<counter>);
+///   static_assert(replicated::state_machine<counter>);
 /// @endcode
 ///
 /// `apply(entry, result)` changes the state and appends the answer to `result`, whose existing bytes it keeps. It must

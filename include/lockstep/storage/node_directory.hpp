@@ -16,7 +16,7 @@ struct node_identity {
   std::string cluster;  ///< at most max_cluster_bytes long
   node_id node = 0;     ///< not 0
 
-  /// A Raft node's raft::group_id; 0 until the node learns it.
+  /// A Raft node's replicated::group_id; 0 until the node learns it.
   std::uint32_t group = 0;
   /// A hash of the founding members. 0 if there were none, or if an older release created the directory.
   std::uint64_t founders = 0;

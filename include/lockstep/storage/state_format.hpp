@@ -38,7 +38,7 @@
 
 namespace lockstep::raft {
 
-/// The earlier name of node_storage::state_layout. Specialising either has the same effect.
+/// Superseded by node_storage::state_layout. Specialising either has the same effect.
 template <class State>
 struct stored_hard_state;
 
@@ -69,7 +69,7 @@ inline constexpr std::size_t slot_bytes = 4096;
 inline constexpr std::size_t slot_count = 2;  ///< in each file
 #pragma push_macro("slots")                   // a keyword of Qt
 #undef slots
-inline constexpr std::size_t slots = slot_count;  ///< its former name
+inline constexpr std::size_t slots = slot_count;  ///< Superseded by slot_count.
 #pragma pop_macro("slots")
 
 /// @param page  slot_bytes long.

@@ -1,4 +1,4 @@
-// The procedures of `lifetime` that change Raft's members, their disks or addresses. See docs/raft-operations.md.
+// The procedures of `lifetime` that change Raft's members, their disks or addresses. See docs/machines.md.
 #pragma once
 
 #include "site.hpp"
