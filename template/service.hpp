@@ -11,8 +11,9 @@
 namespace app {
 
 namespace raft = lockstep::raft;
-namespace sequencer = lockstep::sequencer;  // NOLINT(misc-unused-alias-decls)
-namespace shipping = lockstep::shipping;    // NOLINT(misc-unused-alias-decls)
+namespace replicated = lockstep::replicated;  // NOLINT(misc-unused-alias-decls)
+namespace sequencer = lockstep::sequencer;    // NOLINT(misc-unused-alias-decls)
+namespace shipping = lockstep::shipping;      // NOLINT(misc-unused-alias-decls)
 
 struct add {
   std::string name;

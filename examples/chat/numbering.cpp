@@ -45,17 +45,17 @@ ordered_message number(const position& before, epoch_t term, std::uint64_t said_
 
 }  // namespace
 
-awaitable<void> numbering::snapshot(raft::snapshot_sink& /*to*/) { throw no_snapshots(); }
-awaitable<void> numbering::restore(raft::snapshot_source& /*from*/) { throw no_snapshots(); }
+awaitable<void> numbering::snapshot(replicated::snapshot_sink& /*to*/) { throw no_snapshots(); }
+awaitable<void> numbering::restore(replicated::snapshot_source& /*from*/) { throw no_snapshots(); }
 
 // The last message's chain covers all before it.
-awaitable<void> numbering::digest(raft::snapshot_sink& to) const {
+awaitable<void> numbering::digest(replicated::snapshot_sink& to) const {
   byte_buffer bytes;
   field_writer(bytes).at(last_);
   co_await to.write(bytes.view());
 }
 
-void numbering::apply(const raft::entry& next, byte_buffer& result) {
+void numbering::apply(const replicated::entry& next, byte_buffer& result) {
   const std::optional<sequencer::submission> submitted = decode_submission(next.payload);
   if (!submitted) return;
   forget_proposal(*submitted);
@@ -86,7 +86,7 @@ numbering::advice numbering::advise(epoch_t term, index_t applied, const sequenc
   return advice::propose;
 }
 
-void numbering::deliver(const raft::entry& from, const sequencer::submission& of) {
+void numbering::deliver(const replicated::entry& from, const sequencer::submission& of) {
   std::uint64_t time_ns = senders_.time_ns();
   const bool continues = !stretches_.empty() && from.at.index == last_at_ + 1 &&
                          last_.index - stretches_.back().before.index < longest_stretch;

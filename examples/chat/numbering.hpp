@@ -23,10 +23,10 @@ class numbering {
   /// @param to  outlives this.
   numbering(order_listener& to, std::shared_ptr<spdlog::logger> log) : listener_(to), log_(std::move(log)) {}
 
-  void apply(const raft::entry& next, byte_buffer& result);
-  awaitable<void> snapshot(raft::snapshot_sink& to);
-  awaitable<void> restore(raft::snapshot_source& from);
-  awaitable<void> digest(raft::snapshot_sink& to) const;
+  void apply(const replicated::entry& next, byte_buffer& result);
+  awaitable<void> snapshot(replicated::snapshot_sink& to);
+  awaitable<void> restore(replicated::snapshot_source& from);
+  awaitable<void> digest(replicated::snapshot_sink& to) const;
 
   /// The action that the leader takes for a submission.
   enum class advice : std::uint8_t {
@@ -55,7 +55,7 @@ class numbering {
     std::uint64_t time_ns = 0;  // the log time at its start
   };
   static constexpr index_t longest_stretch = 1024;
-  void deliver(const raft::entry& from, const sequencer::submission& of);
+  void deliver(const replicated::entry& from, const sequencer::submission& of);
 
   order_listener& listener_;
   const std::shared_ptr<spdlog::logger> log_;

@@ -55,7 +55,7 @@ class raft_order final : public order {
     with.not_ready = [this] { return trouble(); };
     with.backs_up_log = true;
     raft::serve_operators(env_, operators_, member_->node(), std::move(with));
-    by.on(raft::client_purpose, operators_);
+    by.on(replicated::client_purpose, operators_);
   }
   void serve_members(rpc_service& on) override { registrar_->serve_on(on, options_.operators); }
   [[nodiscard]] const std::map<node_id, address>& members() const override { return members_; }

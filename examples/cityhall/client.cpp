@@ -61,12 +61,12 @@ struct node_connection {
     rpc.extend_timeouts(command.timeout);
   }
 
-  awaitable<raft::call_effect> put_many(bytes_view arguments, byte_buffer& answers, duration limit) {
-    return raft::call_batch(rpc.open_connection(), put_many_method, arguments, answers, limit);
+  awaitable<replicated::call_effect> put_many(bytes_view arguments, byte_buffer& answers, duration limit) {
+    return replicated::call_batch(rpc.open_connection(), put_many_method, arguments, answers, limit);
   }
 
   rpc_client rpc;
-  raft::request_batches<real::env> puts;
+  replicated::request_batches<real::env> puts;
 };
 
 class caller final : public load::client {
@@ -90,8 +90,8 @@ class caller final : public load::client {
   awaitable<void> put(std::string_view key, std::string_view value) override {
     arguments_.clear();
     write_flat(arguments_, change_request{key, value});
-    raft::group_answer together;
-    raft::request_batches<real::env>::seat seat(server_.puts, time_point::max(), together);
+    replicated::group_answer together;
+    replicated::request_batches<real::env>::seat seat(server_.puts, time_point::max(), together);
     seat.enter(arguments_.view());
     while (seat.must_wait()) co_await seat.wait();
     if (seat.is_doubtful()) {
@@ -216,8 +216,8 @@ class bench_connection final : public load::connection {
  public:
   bench_connection(real::env& env, const client_command& command)
       : command_(command), server_(std::make_shared<node_connection>(env, command)) {
-    server_->puts.send_by(std::bind_front(&node_connection::put_many, server_.get()), raft::batch_target::maybe_remote,
-                          server_);
+    server_->puts.send_by(std::bind_front(&node_connection::put_many, server_.get()),
+                          replicated::batch_target::maybe_remote, server_);
   }
   ~bench_connection() override { server_->puts.close(); }
 

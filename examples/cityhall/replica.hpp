@@ -164,7 +164,7 @@ class replica final : public shipping::basic_program<env> {
 
   // --- reports
 
-  void report(const raft::member_event& event) override {
+  void report(const replicated::member_event& event) override {
     if (event.is_trouble) return events_.warning(event.text);
     if (!event.text.starts_with("leading in")) events_.info(event.text);  // the program adds its addresses
   }

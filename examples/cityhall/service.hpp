@@ -149,7 +149,7 @@ class service {
 
   awaitable<void> put_many(const rpc_request& call, rpc_reply& out) {
     if (!node_.leads()) throw not_leader();
-    const std::optional<raft::batch_requests> requests = raft::batch_requests::decode(call.arguments);
+    const std::optional<replicated::batch_requests> requests = replicated::batch_requests::decode(call.arguments);
     if (!requests) throw rpc_error(refused_malformed, "malformed request");
     shipping_node::pass pass(node_, load_of(requests->all), call.deadline);
     if (!pass.try_enter(env_.now())) co_await pass.wait(client_of(call));
@@ -165,7 +165,7 @@ class service {
     batch_started_.notify_one();
     while (taken != 0 && !batch->is_done) (void)co_await batch_done_.wait();
     if (taken != 0 && !batch->failure) pass.finish();
-    raft::batch_answers answers(out.body());
+    replicated::batch_answers answers(out.body());
     if (!batch->failure || batch->failure->kind() == shipping::fault::outcome_unknown) answers.set_taken(taken);
     for (std::size_t i = 0; i < taken && !batch->failure; ++i) answers.add(batch->reply.at, {});
   }

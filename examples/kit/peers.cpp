@@ -70,7 +70,7 @@ std::string disagreement(const std::map<node_id, std::string>& peers, const std:
   return {};
 }
 
-std::string members_text(const raft::configuration& members) {
+std::string members_text(const replicated::configuration& members) {
   std::string voters;
   for (const node_id id : members.voters.incoming) voters += " " + std::to_string(id);
   std::string learners;

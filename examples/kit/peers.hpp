@@ -29,7 +29,7 @@ void check_peers(const std::map<node_id, std::string>& peers, node_id id, const 
 std::string disagreement(const std::map<node_id, std::string>& peers, const std::map<node_id, std::string>& members);
 
 /// "members: voters 1 2 3, learners 4"
-std::string members_text(const raft::configuration& members);
+std::string members_text(const replicated::configuration& members);
 
 /// Whether all nodes of the group have new addresses, so that none can find another by the old ones.
 bool have_all_moved(const std::map<node_id, std::string>& peers, const std::map<node_id, std::string>& members);

@@ -24,7 +24,7 @@ struct ctl_command {
   std::string to;  ///< not empty: restore writes to this directory, and changes no folder
 
   [[nodiscard]] rpc_client_options connection_to(std::vector<address> nodes) const {
-    rpc_client_options made(std::move(nodes), raft::client_purpose, cluster);
+    rpc_client_options made(std::move(nodes), replicated::client_purpose, cluster);
     made.waits_for_server = false;
     return made;
   }

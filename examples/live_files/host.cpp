@@ -35,13 +35,13 @@ awaitable<void> host::catch_up(index_t at_least) {
 awaitable<byte_buffer> host::commit(bytes_view command) {
   for (;;) {
     while (is_removed()) co_await sleep_for(in, retry_pause);
-    raft::group_answer done = co_await member->apply(command, no_limit);
+    replicated::group_answer done = co_await member->apply(command, no_limit);
     if (done.ok()) {
       co_await wait_until_applied(done.at.index);
       co_return std::move(done.result);
     }
     co_await sleep_for(in, retry_pause);  // a leader with a full disk refuses at once
-    if (done.effect() != raft::call_effect::not_applied) co_return byte_buffer();
+    if (done.effect() != replicated::call_effect::not_applied) co_return byte_buffer();
   }
 }
 

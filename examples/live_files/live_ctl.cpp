@@ -84,7 +84,8 @@ int main(int argc, char** argv) {
       ->excludes(dry_run, only_deleted);
   add_duration(restoring, "--timeout", command.restore_timeout, "How long");
   members::add_commands(p, members::placement::beside_members, "", [&command] {
-    return members::contacts{command.endpoints, {command.cluster, raft::client_purpose}, "is of an older version"};
+    return members::contacts{
+        command.endpoints, {command.cluster, replicated::client_purpose}, "is of an older version"};
   });
   return p.run(argc, argv);
 }

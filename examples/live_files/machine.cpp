@@ -33,15 +33,15 @@ void append_sized(byte_buffer& to, const T& value) {
 }
 
 /// @return false at the end of the snapshot.
-awaitable<bool> read_sized(raft::snapshot_source& from, byte_buffer& into) {
+awaitable<bool> read_sized(replicated::snapshot_source& from, byte_buffer& into) {
   std::array<std::byte, 4> number;
   into.clear();
   const std::size_t count = co_await from.read(mutable_bytes(number).first(1));
   if (count == 0) co_return false;
-  co_await raft::read_whole(from, mutable_bytes(number).subspan(1));
+  co_await replicated::read_whole(from, mutable_bytes(number).subspan(1));
   const std::size_t size = load_le<std::uint32_t>(number.data());
   const mutable_bytes room(into.extend(size), size);
-  co_await raft::read_whole(from, room);
+  co_await replicated::read_whole(from, room);
   co_return true;
 }
 
@@ -62,7 +62,7 @@ void append_items(byte_buffer& to, const tree& of) {
 byte_buffer to_command(const change& of) { return command_of(change_command, of); }
 byte_buffer to_command(const old_change& of) { return command_of(old_change_command, of); }
 
-void machine::apply(const raft::entry& next, byte_buffer& result) {
+void machine::apply(const replicated::entry& next, byte_buffer& result) {
   time_ns_ = next.time_ns;
   if (next.payload.empty()) return;
   const auto kind = std::to_integer<std::uint8_t>(next.payload.front());
@@ -77,7 +77,8 @@ void machine::apply(const raft::entry& next, byte_buffer& result) {
     apply_change(next, *all, nullptr, result);
 }
 
-void machine::apply_change(const raft::entry& next, const change& all, const old_change* old, byte_buffer& result) {
+void machine::apply_change(const replicated::entry& next, const change& all, const old_change* old,
+                           byte_buffer& result) {
   const index_t at = next.at.index;
   if (const auto newest = sessions_.find(all.author); newest != sessions_.end() && next.session < newest->second)
     return;
@@ -122,7 +123,7 @@ void machine::keep_contents(const change& of, const old_change* old, index_t ses
 
 // | version u32 | snapshot_head | new_head | events | pairs of path and item |, each value prefixed by its size (u32).
 // Version 2 lacks new_head, and is written until the new records begin. Version 1 has only the pairs.
-awaitable<void> machine::snapshot(raft::snapshot_sink& to) {
+awaitable<void> machine::snapshot(replicated::snapshot_sink& to) {
   byte_buffer all;
   field_writer(all).number(has_new_records() ? snapshot_version : old_snapshot_version);
   append_sized(all, snapshot_head{history_.begin(), history_.all().size()});
@@ -138,15 +139,15 @@ awaitable<void> machine::snapshot(raft::snapshot_sink& to) {
   }
 }
 
-awaitable<void> machine::digest(raft::snapshot_sink& to) {
+awaitable<void> machine::digest(replicated::snapshot_sink& to) {
   byte_buffer all;
   append_items(all, tree_);
   co_await to.write(all.view());
 }
 
-awaitable<void> machine::restore(raft::snapshot_source& from) {
+awaitable<void> machine::restore(replicated::snapshot_source& from) {
   std::array<std::byte, 4> number;
-  co_await raft::read_whole(from, number);
+  co_await replicated::read_whole(from, number);
   const auto version = load_le<std::uint32_t>(number.data());
   if (version == 0 || version > snapshot_version) {
     throw std::system_error(errc::malformed, "the snapshot is of a later version");

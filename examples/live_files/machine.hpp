@@ -46,11 +46,11 @@ class machine {
   /// Whether a version from another node is in the folder already, as when the log is replayed or a change is retried.
   std::function<bool(index_t version, const content_hash&)> is_placed = [](index_t, auto&) { return false; };
 
-  void apply(const raft::entry& next, byte_buffer& result);
-  awaitable<void> snapshot(raft::snapshot_sink& to);
-  awaitable<void> restore(raft::snapshot_source& from);
+  void apply(const replicated::entry& next, byte_buffer& result);
+  awaitable<void> snapshot(replicated::snapshot_sink& to);
+  awaitable<void> restore(replicated::snapshot_source& from);
   /// Only the tree is the same on all nodes. The history may begin at different records.
-  awaitable<void> digest(raft::snapshot_sink& to);
+  awaitable<void> digest(replicated::snapshot_sink& to);
 
   [[nodiscard]] const tree& all() const noexcept { return tree_; }
   [[nodiscard]] const history& past() const noexcept { return history_; }
@@ -64,7 +64,7 @@ class machine {
 
  private:
   /// @param old  the same change, if it came as one.
-  void apply_change(const raft::entry& next, const change& all, const old_change* old, byte_buffer& result);
+  void apply_change(const replicated::entry& next, const change& all, const old_change* old, byte_buffer& result);
   void keep_contents(const change& of, const old_change* old, index_t session, const std::vector<verdict>& verdicts);
 
   store& contents_;

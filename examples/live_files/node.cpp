@@ -52,7 +52,7 @@ awaitable<std::unique_ptr<node>> node::open(real::env& env, node_options options
   joining.members = options.peers;
   joining.log.sync = options.sync;
   joining.on_damage = examples::warn_of_damage;
-  raft::member_options with;
+  replicated::member_options with;
   with.operators = options.operators;
   const std::string journal = options.state + "/seen";
   if (std::filesystem::exists(joining.directory + "/log") && std::filesystem::is_empty(journal))
@@ -71,7 +71,8 @@ awaitable<std::unique_ptr<node>> node::open(real::env& env, node_options options
 }
 
 void node::serve_members() {
-  registrar_.emplace(env_, self_.member().node(), members::service_name{options_.cluster, raft::client_purpose}, log_);
+  registrar_.emplace(env_, self_.member().node(), members::service_name{options_.cluster, replicated::client_purpose},
+                     log_);
   registrar_->why_not_promote = std::bind_front(&node::why_not_promote, this);
   registrar_->serve_on(self_.member().service(), options_.operators);
   self_.space().on.is_removed = [this] { return registrar_->is_removed(); };

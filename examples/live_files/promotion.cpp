@@ -12,7 +12,7 @@ namespace lockstep::live_files {
 awaitable<std::string> node::why_not_promote(node_id learner, time_point deadline) {
   constexpr duration interval = std::chrono::milliseconds(200);
   const byte_buffer index = value_bytes(self_.member().node().core().commit());
-  std::string objection(raft::describe(raft::change_error::not_caught_up));
+  std::string objection(raft::describe(replicated::change_error::not_caught_up));
   for (;;) {
     byte_buffer answer;
     const duration left = std::max(deadline - env_.now(), interval);

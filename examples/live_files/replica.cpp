@@ -23,7 +23,8 @@ replica::replica(env& in, replica_options options, folder& users, folder& state)
   space_.known.applied = [this] { return space_.on.applied(); };
 }
 
-awaitable<void> replica::open(raft::node_options joining, std::string journal_directory, raft::member_options with) {
+awaitable<void> replica::open(raft::node_options joining, std::string journal_directory,
+                              replicated::member_options with) {
   joining.core.id = space_.options.id;
   joining.core.election_timeout = 500ms;  // on fast links; see link_delays.hpp
   joining.core.heartbeat_interval = 50ms;

@@ -16,7 +16,7 @@ class replica {
 
   /// Call it once, before anything else. @throws system_error.
   awaitable<void> open(raft::node_options joining, std::string journal_directory,
-                       raft::member_options with = raft::member_options());
+                       replicated::member_options with = replicated::member_options());
   /// Runs until close(). Call it once. @throws the error that stopped it.
   awaitable<void> run();
   /// Call it before the server is closed.

@@ -40,12 +40,12 @@ byte_buffer request_of(std::string_view token, std::string_view arguments) {
 /// The group id of a cluster's member; 0 if it names none. Nothing if it does not answer.
 awaitable<std::optional<std::uint32_t>> group_at(basic_rpc_client<env>& node, const std::string& token,
                                                  duration limit) {
-  const raft::operator_request asked{raft::member_view_method, {}, std::nullopt, token};
+  const replicated::operator_request asked{raft::member_view_method, {}, std::nullopt, token};
   const byte_buffer request = value_bytes(asked);
   byte_buffer result;
   const rpc_status ended = co_await node.call(raft::operator_method, request.view(), result, limit);
   if (ended.code() == errc::closed || ended.code() == errc::timed_out) co_return std::nullopt;
-  co_return read_value<raft::member_view>(result.view()).value_or(raft::member_view()).group;
+  co_return read_value<replicated::member_view>(result.view()).value_or(replicated::member_view()).group;
 }
 
 /// If so, this machine shares the members' addresses, as in server_list::may_name_group().
@@ -63,30 +63,31 @@ struct client::shared_writes {
   /// The last copy of the result closes the batches. One that is under way keeps the object alive.
   static std::shared_ptr<shared_writes> open(env& in, const client_options& options) {
     const auto made = std::make_shared<shared_writes>(in, options);
-    made->batches.send_by(std::bind_front(&shared_writes::send, made.get()), raft::batch_target::maybe_remote, made);
+    made->batches.send_by(std::bind_front(&shared_writes::send, made.get()), replicated::batch_target::maybe_remote,
+                          made);
     return {made.get(), [made](shared_writes* /*same*/) { made->batches.close(); }};
   }
 
-  awaitable<raft::call_effect> send(bytes_view arguments, byte_buffer& answers, duration limit) {
+  awaitable<replicated::call_effect> send(bytes_view arguments, byte_buffer& answers, duration limit) {
     const connection to = over.lock();
     const auto peer = to ? to->open_connection() : nullptr;
     const byte_buffer request = request_of(token, as_text(arguments));
     byte_buffer result;
-    const raft::call_effect effect =
-        co_await raft::call_batch(peer, static_cast<std::uint32_t>(method::write_many), request.view(), result, limit);
-    if (effect != raft::call_effect::applied) co_return effect;
+    const replicated::call_effect effect = co_await replicated::call_batch(
+        peer, static_cast<std::uint32_t>(method::write_many), request.view(), result, limit);
+    if (effect != replicated::call_effect::applied) co_return effect;
     field_reader from(result.view());
     const partition theirs{from.number<std::uint32_t>(), from.number<std::uint32_t>()};
-    if (theirs.index >= theirs.count) co_return raft::call_effect::unknown;
+    if (theirs.index >= theirs.count) co_return replicated::call_effect::unknown;
     of = theirs;
     answers.append(from.rest());
-    co_return raft::call_effect::applied;
+    co_return replicated::call_effect::applied;
   }
 
   const std::string token;
   std::weak_ptr<basic_rpc_client<env>> over;
   partition of;
-  raft::request_batches<env> batches;
+  replicated::request_batches<env> batches;
   admission_queue<env> admission;
   time_point failed_at{};  // of the last write that no leader has answered
 };
@@ -235,8 +236,8 @@ awaitable<write_token> client::write(const write_batch& batch) {
     throw error(fault::unavailable, "the writes before this one have failed; nothing was changed");
   const std::size_t node = current_;
   writes_->over = connections_[node];
-  raft::group_answer together;
-  raft::request_batches<env>::seat seat(writes_->batches, time_point::max(), together);
+  replicated::group_answer together;
+  replicated::request_batches<env>::seat seat(writes_->batches, time_point::max(), together);
   seat.enter(as_bytes(request));
   while (seat.must_wait()) co_await seat.wait();
   if (seat.is_answered()) pass.finish();

@@ -85,19 +85,20 @@ class batching_client final : public load::client {
   batching_client(raft::client& group, const ctl_command& command) : group_(group), command_(command) {}
 
   awaitable<void> put(std::string_view key, std::string_view value) override {
-    const raft::group_answer done =
+    const replicated::group_answer done =
         co_await group_.apply(encoded(raft::kv::operation::put, key, value), command_.timeout);
     (void)is_present(done);
   }
   awaitable<bool> get(std::string_view key) override {
     const bytes_view query = encoded(raft::kv::operation::get, key, {});
-    awaitable<raft::group_answer> reading =
+    awaitable<replicated::group_answer> reading =
         command_.asked.stale ? group_.read_stale(query, command_.timeout) : group_.read(query, command_.timeout);
-    const raft::group_answer done = co_await std::move(reading);
+    const replicated::group_answer done = co_await std::move(reading);
     co_return is_present(done);
   }
   awaitable<void> remove(std::string_view key) override {
-    const raft::group_answer done = co_await group_.apply(encoded(raft::kv::operation::del, key, {}), command_.timeout);
+    const replicated::group_answer done =
+        co_await group_.apply(encoded(raft::kv::operation::del, key, {}), command_.timeout);
     (void)is_present(done);
   }
 
@@ -108,7 +109,7 @@ class batching_client final : public load::client {
     return request_.view();
   }
 
-  static bool is_present(const raft::group_answer& done) {
+  static bool is_present(const replicated::group_answer& done) {
     if (!done.ok()) {
       if (done.outcome_unknown || done.error == errc::timed_out)
         throw exit_error(exit_code::outcome_unknown, done.message());
@@ -153,12 +154,12 @@ class bench_connection final : public load::connection {
  private:
   /// A node of an older release does not answer a raft::client's reads.
   awaitable<void> try_batches() {
-    raft::client_options options;
+    replicated::client_options options;
     options.members = {nodes_.where()};
     options.cluster = command_.cluster;
     options.connection = connection_to(command_, options.members);
     group_.emplace(env_, std::move(options));
-    const raft::group_answer read = co_await group_->read_stale({}, command_.timeout);
+    const replicated::group_answer read = co_await group_->read_stale({}, command_.timeout);
     if (read.ok()) co_await nodes_.close();
     if (!read.ok()) group_.reset();
   }

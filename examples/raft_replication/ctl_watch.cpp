@@ -34,8 +34,8 @@ void report(const link_report& now) {
   }
 }
 
-raft::client_options options_of(const ctl_command& command) {
-  raft::client_options made;
+replicated::client_options options_of(const ctl_command& command) {
+  replicated::client_options made;
   made.members = command.endpoints;
   made.cluster = command.cluster;
   made.connection = connection_to(command, command.endpoints);
@@ -80,7 +80,7 @@ class watcher {
   awaitable<void> print_next() {
     if (must_read_) co_await read_current();
     std::error_code ended;
-    raft::watched<raft::published_change> next;
+    replicated::watched<replicated::published_change> next;
     try {
       next = co_await changes_.next();
     } catch (const std::system_error& error) {
@@ -156,7 +156,7 @@ class watcher {
   real::env& env_;
   const ctl_command& command_;
   raft::client client_;
-  raft::watch changes_;
+  replicated::watch changes_;
   bool must_read_ = false;
   // The key's last printed state, or its state when the watch began.
   bool has_begun_ = false;

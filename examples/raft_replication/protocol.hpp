@@ -15,10 +15,10 @@
 
 namespace lockstep::raft_replication {
 
-using raft::client_purpose;
 using raft::refused_malformed;
 using raft::refused_not_leader;
 using raft::refused_unknown;
+using replicated::client_purpose;
 
 /// The words of a reply after which a read should be sent to another node.
 inline constexpr const char* node_is_stopping = "this node is stopping";  // protocol: clients compare it

@@ -49,7 +49,7 @@ awaitable<std::unique_ptr<replica>> replica::open(real::env& env, replica_option
   real::acceptor acceptor = examples::listen_on(env, with.listen);
 
   const raft::node_options node = node_options_of(with);
-  raft::member_options joining;
+  replicated::member_options joining;
   joining.clients.drain_timeout = 1s;
   joining.operators = with.operators;
   self.member_ = co_await member_type::open(env, node, self.store_, joining);

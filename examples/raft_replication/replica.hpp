@@ -37,7 +37,7 @@ struct replica_options {
   std::uint64_t keep_log_bytes = std::uint64_t{64} << 20;
   std::uint64_t segment_bytes = std::uint64_t{64} << 20;
   std::size_t max_clients = 1024;  ///< client connections; members are not counted
-  raft::operator_rule operators;
+  replicated::operator_rule operators;
 };
 
 /// An event in the group, as this node saw it.
@@ -127,7 +127,7 @@ class replica {
   void log_event(std::string_view what);
   void log_refusal(const server_event& what);
   [[nodiscard]] reply gave_up(reply_code code, std::string why = {}) const;
-  [[nodiscard]] reply to_reply(const raft::group_answer& answer) const;
+  [[nodiscard]] reply to_reply(const replicated::group_answer& answer) const;
   awaitable<void> ask_status(node_id of, std::string where, duration limit, nlohmann::ordered_json& into);
 
   real::env& env_;

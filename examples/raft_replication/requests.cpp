@@ -18,15 +18,15 @@ namespace {
 /// The time until `deadline`, but never 0, which rpc takes as no limit.
 duration left_until(time_point deadline, time_point now) { return std::max<duration>(deadline - now, 1ms); }
 
-raft::change change_of(const request& asked) {
-  const raft::change_type type = asked.what == verb::add       ? raft::change_type::add_learner
-                                 : asked.what == verb::promote ? raft::change_type::add_voter
-                                                               : raft::change_type::remove;
+replicated::change change_of(const request& asked) {
+  const replicated::change_type type = asked.what == verb::add       ? replicated::change_type::add_learner
+                                       : asked.what == verb::promote ? replicated::change_type::add_voter
+                                                                     : replicated::change_type::remove;
   return {type, asked.node, asked.address};
 }
 
 /// The leader cannot check a client's request that this node forwards. Empty: it may run.
-std::string check_operator(const raft::operator_rule& rule, const peer_info& caller, const request& asked) {
+std::string check_operator(const replicated::operator_rule& rule, const peer_info& caller, const request& asked) {
   switch (asked.what) {
     case verb::add:
     case verb::promote:
@@ -99,7 +99,7 @@ reply replica::gave_up(reply_code code, std::string why) const {
 }
 
 /// Translates the group's answer into a reply to this node's client.
-reply replica::to_reply(const raft::group_answer& answer) const {
+reply replica::to_reply(const replicated::group_answer& answer) const {
   if (answer.outcome_unknown) return gave_up(reply_code::outcome_unknown, answer.text);
   if (answer.error == errc::not_leader) {
     return gave_up(reply_code::no_leader, answer.text.empty() ? answer.text : answer.text + "; nothing was changed");
@@ -129,7 +129,8 @@ awaitable<reply> replica::write(write_view asked, time_point deadline, const rpc
   byte_buffer command;
   encode(command, asked.wanted);
   const auto connection = reinterpret_cast<std::uintptr_t>(call ? call->peer : nullptr);
-  const raft::group_answer done = co_await member_->apply(command.view(), left_until(deadline, env_.now()), connection);
+  const replicated::group_answer done =
+      co_await member_->apply(command.view(), left_until(deadline, env_.now()), connection);
   answer = to_reply(done);
   if (!done.ok()) co_return answer;
   // The leader has applied it. Wait until this node has too, if it can, before replying.
@@ -208,17 +209,17 @@ awaitable<reply> replica::list_some(std::string prefix, time_point deadline) {
 }
 
 awaitable<reply> replica::change(const request& asked, time_point deadline) {
-  raft::change one = change_of(asked);
+  replicated::change one = change_of(asked);
   reply refused;
   refused.code = reply_code::refused;
   refused.words = raft::objection_to(node_->core().members(), one);
   if (!refused.words.empty()) co_return refused;
-  const raft::group_answer done = co_await member_->change(std::move(one), left_until(deadline, env_.now()));
+  const replicated::group_answer done = co_await member_->change(std::move(one), left_until(deadline, env_.now()));
   co_return to_reply(done);
 }
 
 awaitable<reply> replica::transfer(const request& asked, time_point deadline) {
-  const raft::group_answer begun = co_await member_->transfer(asked.node, left_until(deadline, env_.now()));
+  const replicated::group_answer begun = co_await member_->transfer(asked.node, left_until(deadline, env_.now()));
   reply answer = to_reply(begun);
   if (!answer.ok()) co_return answer;
   // The leader abandons a transfer after an election timeout.

@@ -22,7 +22,7 @@ std::string_view name_of(raft::progress::state_t state) noexcept {
   return "";
 }
 
-std::string_view duty_of(const raft::configuration& config, node_id id) {
+std::string_view duty_of(const replicated::configuration& config, node_id id) {
   if (config.witnesses.contains(id)) return "witness";
   if (config.voters.incoming.contains(id)) return "voter";
   if (config.voters.outgoing.contains(id)) return "outgoing voter";
@@ -155,7 +155,7 @@ json replica::status() const {
 }
 
 json replica::members() const {
-  const raft::configuration& now = node_->core().members();
+  const replicated::configuration& now = node_->core().members();
   json rows = json::array();
   now.for_each_member([&](node_id id) {
     const auto where = now.addresses.find(id);

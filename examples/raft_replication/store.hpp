@@ -29,9 +29,9 @@ class store {
   [[nodiscard]] const raft::kv::item* find(std::string_view key) const { return keys_.find(key); }
   /// The whole map, for exports and listings.
   [[nodiscard]] raft::kv::machine& keys() noexcept { return keys_; }
-  [[nodiscard]] raft::change_feed& changes() noexcept { return changes_; }
+  [[nodiscard]] replicated::change_feed& changes() noexcept { return changes_; }
 
-  void apply(const raft::entry& next, byte_buffer& result) { keys_.apply(next, result); }
+  void apply(const replicated::entry& next, byte_buffer& result) { keys_.apply(next, result); }
   /// Answers raft::client::read(). A query is a raft::kv::command that gets a key.
   void read(bytes_view query, byte_buffer& answer) const {
     using raft::kv::outcome, raft::kv::result;
@@ -40,16 +40,16 @@ class store {
     const raft::kv::item* const now = find(wanted->key);
     encode(answer, now ? result{outcome::ok, now->revision, now->value} : result{outcome::absent, 0, {}});
   }
-  awaitable<void> snapshot(raft::snapshot_sink& to) { return keys_.snapshot(to); }
-  awaitable<void> restore(raft::snapshot_source& from) { return keys_.restore(from); }
+  awaitable<void> snapshot(replicated::snapshot_sink& to) { return keys_.snapshot(to); }
+  awaitable<void> restore(replicated::snapshot_source& from) { return keys_.restore(from); }
 
  private:
-  raft::change_feed changes_;
+  replicated::change_feed changes_;
   byte_buffer became_;  // reused
   raft::kv::machine keys_;
 };
 
-static_assert(raft::state_machine<store> && raft::publishing_machine<store>);
+static_assert(replicated::state_machine<store> && replicated::publishing_machine<store>);
 
 /// A key's new state.
 struct key_change {
@@ -68,7 +68,7 @@ class key_watch {
   /// Cancellation: no change is lost.
   awaitable<key_change> next() {
     for (;;) {
-      const raft::watched<raft::published_change> event = co_await changes_.next();
+      const replicated::watched<replicated::published_change> event = co_await changes_.next();
       if (!event.change) {
         const raft::kv::item* const now = in_.find(key_);
         known_ = in_.changes().last();
@@ -85,7 +85,7 @@ class key_watch {
   store& in_;
   const std::string key_;
   index_t known_ = 0;  // changes up to here were covered by reading the state
-  raft::basic_feed_watch<real::env> changes_;
+  replicated::basic_feed_watch<real::env> changes_;
 };
 
 }  // namespace lockstep::raft_replication

@@ -42,7 +42,7 @@ def under(engine: str, scratch: pathlib.Path) -> pathlib.Path:
     for name in ("lock_service.cpp", "locks.hpp"):
         text = (SOURCES / "examples/small/lock_service" / name).read_text()
         text = text.replace("raft::service<", f"{engine}::service<").replace("raft/service.hpp", f"{engine}/service.hpp")
-        (folder / name).write_text(text.replace("raft::", "replicated::"))
+        (folder / name).write_text(text)
     return folder / "lock_service.cpp"
 
 

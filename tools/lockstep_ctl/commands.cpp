@@ -28,7 +28,7 @@ using json = nlohmann::ordered_json;
 
 void refuse(const std::string& why) { throw exit_error(exit_code::negative, why + "; nothing was changed"); }
 
-void require_ok(const raft::group_answer& answer) {
+void require_ok(const replicated::group_answer& answer) {
   if (answer.ok()) return;
   if (answer.error == std::errc::invalid_argument) refuse(answer.message());
   const exit_code code = answer.outcome_unknown             ? exit_code::outcome_unknown
@@ -43,12 +43,12 @@ void print_json(const json& of) { examples::write_out(examples::json_text(of, 2)
 
 namespace {
 
-std::string other_group(const sighting& found, raft::group_id wanted) {
+std::string other_group(const sighting& found, replicated::group_id wanted) {
   if (wanted == 0) return lockstep::detail::foreign_group_text(found.at, false);
   return fmt::format("belongs to group {}, not {}", raft::name_of(found.view.group), raft::name_of(wanted));
 }
 
-std::string version_text(const std::optional<raft::member_versions>& versions) {
+std::string version_text(const std::optional<replicated::member_versions>& versions) {
   if (!versions) return "-";
   if (versions->own == versions->effective) return std::to_string(versions->own);
   return fmt::format("{}->{}", versions->effective, versions->own);
@@ -72,18 +72,18 @@ constexpr const char* was_waiting_text = "this node was removed or not yet fille
 
 // A shipping leader that has lost its data waits for a follower, which still waits for that leader. An emptied node of
 // Raft does not vote.
-std::string advice_on_leader(const std::vector<raft::member_view>& members) {
-  const auto is_emptied = [](const raft::member_view& it) { return it.votes && it.applied == 0; };
+std::string advice_on_leader(const std::vector<replicated::member_view>& members) {
+  const auto is_emptied = [](const replicated::member_view& it) { return it.votes && it.applied == 0; };
   const auto emptied = std::ranges::find_if(members, is_emptied);
-  const bool has_data = std::ranges::any_of(members, [](const raft::member_view& it) { return it.applied != 0; });
-  if (emptied == members.end() || !has_data || std::ranges::any_of(members, &raft::member_view::leads)) return {};
+  const bool has_data = std::ranges::any_of(members, [](const replicated::member_view& it) { return it.applied != 0; });
+  if (emptied == members.end() || !has_data || std::ranges::any_of(members, &replicated::member_view::leads)) return {};
   return fmt::format(
       "no member leads, and node {} is empty. If it was a leader with followers, use `transfer ID` to promote a member "
       "that has its data",
       emptied->id);
 }
 
-void require_member(const raft::group_view& group, node_id id) {
+void require_member(const replicated::group_view& group, node_id id) {
   if (!group.members.contains(id)) refuse(fmt::format("node {} is not a member", id));
 }
 
@@ -93,9 +93,9 @@ void require_member(const raft::group_view& group, node_id id) {
 
 duration time_left(const real::env& env, time_point deadline) { return std::max<duration>(deadline - env.now(), 1ms); }
 
-awaitable<std::optional<raft::member_versions>> commands::versions_at(address at) {
+awaitable<std::optional<replicated::member_versions>> commands::versions_at(address at) {
   const reply got = co_await route_.inquire(at, raft::versions_method);
-  co_return read_value<raft::member_versions>(got.result.view());
+  co_return read_value<replicated::member_versions>(got.result.view());
 }
 
 // Describes the endpoints that belong to another group, except those that the table has shown.
@@ -118,21 +118,21 @@ void commands::print_done(const std::string& text) const {
 // --- looking
 
 awaitable<void> commands::status() {
-  const raft::group_view group = co_await find_group();
+  const replicated::group_view group = co_await find_group();
   static constexpr const char* line = "{:<5} {:<22} {:<9} {:>6} {:>10}  {:<8}  {:<7}  {}\n";
   std::string table = fmt::format(line, "node", "address", "role", "term", "applied", "group", "version", "state");
   json rows = json::array();
   std::vector<address> shown;
-  std::vector<raft::member_view> answered;
+  std::vector<replicated::member_view> answered;
   bool are_ready = true;
   for (const auto& each : group.members) {
     sighting found = co_await route_.find_member(each.first);
     while (found.awaits_name_server && env_.now() < deadline_) found = co_await route_.find_member(each.first);
     shown.push_back(found.at);
-    raft::member_view& seen = found.view;
+    replicated::member_view& seen = found.view;
     if (seen.id != 0 && seen.id != each.first) seen.not_ready = fmt::format("node {} is at this address", seen.id);
     if (route_.is_other(found)) seen.not_ready = other_group(found, route_.group());
-    std::optional<raft::member_versions> versions;
+    std::optional<replicated::member_versions> versions;
     if (seen.id != 0) versions = co_await versions_at(found.at);
     reply writes;
     if (seen.id != 0 && given_.output == examples::output_format::json)
@@ -171,7 +171,7 @@ awaitable<void> commands::status() {
 }
 
 awaitable<void> commands::members() {
-  const raft::group_view group = co_await find_group();
+  const replicated::group_view group = co_await find_group();
   json rows = json::array();
   std::string lines;
   for (const auto& [id, at] : group.members) {
@@ -186,7 +186,7 @@ awaitable<void> commands::members() {
 }
 
 awaitable<void> commands::verify() {
-  const raft::group_view group = co_await find_group();
+  const replicated::group_view group = co_await find_group();
   if (!group.members.contains(group.leader)) throw exit_error(exit_code::unreachable, "no leader");
   const reply got = co_await route_.call_member(group.leader, raft::check_state_method, {}, left());
   if (!got.status.ok()) {
@@ -199,20 +199,20 @@ awaitable<void> commands::verify() {
 
 // --- changing members
 
-awaitable<raft::group_answer> commands::try_change(raft::change_type type, node_id node, std::string at) {
-  raft::change one;
+awaitable<replicated::group_answer> commands::try_change(replicated::change_type type, node_id node, std::string at) {
+  replicated::change one;
   one.type = type;
   one.node = node;
   one.address = std::move(at);
-  raft::group_answer answer;
+  replicated::group_answer answer;
   do {  // the leader waits only briefly for a learner
     answer = co_await route_.change(one, left());
   } while (answer.cause == refusal_cause::not_caught_up && env_.now() < deadline_);
   co_return answer;
 }
 
-awaitable<void> commands::change(raft::change_type type, node_id node, std::string at) {
-  const raft::group_answer answer = co_await try_change(type, node, std::move(at));
+awaitable<void> commands::change(replicated::change_type type, node_id node, std::string at) {
+  const replicated::group_answer answer = co_await try_change(type, node, std::move(at));
   require_ok(answer);
 }
 
@@ -246,25 +246,25 @@ awaitable<void> commands::check_newcomer() {
 }
 
 awaitable<void> commands::add() {
-  const raft::group_view group = co_await find_group();
+  const replicated::group_view group = co_await find_group();
   co_await check_newcomer();
   const std::string at = given_.at.to_string();
-  co_await change(raft::change_type::add_learner, given_.node, at);
+  co_await change(replicated::change_type::add_learner, given_.node, at);
   const bool is_new = !group.members.contains(given_.node);
   print_done(fmt::format("node {} is {}at {}", given_.node, is_new ? "a learner " : "", at));
 }
 
 awaitable<void> commands::promote() {
-  const raft::group_view group = co_await find_group();
+  const replicated::group_view group = co_await find_group();
   require_member(group, given_.node);
-  co_await change(raft::change_type::add_voter, given_.node, std::string());
+  co_await change(replicated::change_type::add_voter, given_.node, std::string());
   print_done(fmt::format("node {} votes", given_.node));
 }
 
 awaitable<void> commands::remove() {
-  const raft::group_view group = co_await find_group();
+  const replicated::group_view group = co_await find_group();
   require_member(group, given_.node);
-  co_await change(raft::change_type::remove, given_.node, std::string());
+  co_await change(replicated::change_type::remove, given_.node, std::string());
   print_done(fmt::format("node {} is removed", given_.node));
 }
 
@@ -272,7 +272,7 @@ awaitable<void> commands::remove() {
 awaitable<void> commands::replace() {
   if (given_.node == given_.old_node)
     throw examples::usage_error("the new node needs an id of its own; to keep the id, use remove, add and promote");
-  const raft::group_view group = co_await find_group();
+  const replicated::group_view group = co_await find_group();
   const std::string at = given_.at.to_string();
   const auto listed = group.members.find(given_.node);
   if (!group.members.contains(given_.old_node) && listed != group.members.end() && listed->second == at) {
@@ -284,8 +284,9 @@ awaitable<void> commands::replace() {
   }
   require_member(group, given_.old_node);
   co_await check_newcomer();
-  co_await change(raft::change_type::add_learner, given_.node, at);
-  const raft::group_answer promoted = co_await try_change(raft::change_type::add_voter, given_.node, std::string());
+  co_await change(replicated::change_type::add_learner, given_.node, at);
+  const replicated::group_answer promoted =
+      co_await try_change(replicated::change_type::add_voter, given_.node, std::string());
   if (promoted.cause == refusal_cause::learner_refused) {
     throw exit_error(
         exit_code::negative,
@@ -300,7 +301,7 @@ awaitable<void> commands::replace() {
             given_.node, given_.old_node, promoted.message()));
   }
   try {
-    co_await change(raft::change_type::remove, given_.old_node, std::string());
+    co_await change(replicated::change_type::remove, given_.old_node, std::string());
   } catch (const exit_error& error) {
     throw exit_error(exit_code::outcome_unknown,
                      fmt::format("node {} is added; repeat this command to finish. The next step said: {}", given_.node,
@@ -310,14 +311,14 @@ awaitable<void> commands::replace() {
 }
 
 awaitable<void> commands::transfer() {
-  raft::group_view group = co_await find_group();
+  replicated::group_view group = co_await find_group();
   require_member(group, given_.node);
   byte_buffer request;
   field_writer(request).number(given_.node);
   if (given_.is_forced) field_writer(request).number(std::uint8_t{1});
   // A follower of a leader with followers promotes itself, also if there is no leader. Raft's refers to its leader.
   const reply got = co_await route_.call_member(given_.node, raft::transfer_method, request.view(), left());
-  raft::group_answer begun = raft::detail::answer_of(raft::transfer_method, got.status, got.result.view());
+  replicated::group_answer begun = raft::detail::answer_of(raft::transfer_method, got.status, got.result.view());
   if (begun.error == errc::not_leader) begun = co_await route_.ask(raft::transfer_method, request.view(), deadline_);
   require_ok(begun);
   if (got.status.ok() || !begun.result.empty()) {
@@ -339,7 +340,7 @@ awaitable<void> commands::transfer() {
 // --- backups
 
 awaitable<void> commands::snapshot() {
-  const raft::group_view group = co_await find_group();
+  const replicated::group_view group = co_await find_group();
   json rows = json::array();
   std::string lines;
   bool have_all = true;

@@ -34,7 +34,7 @@ struct arguments : group_access {
 duration time_left(const real::env& env, time_point deadline);
 [[noreturn]] void refuse(const std::string& why);
 /// @throws exit_error with the code for that failure.
-void require_ok(const raft::group_answer& answer);
+void require_ok(const replicated::group_answer& answer);
 void print_json(const nlohmann::ordered_json& of);
 
 class commands {
@@ -59,13 +59,13 @@ class commands {
 
  private:
   [[nodiscard]] duration left() const { return time_left(env_, deadline_); }
-  awaitable<raft::group_view> find_group() { return route_.find_group(left()); }
-  awaitable<std::optional<raft::member_versions>> versions_at(address at);
+  awaitable<replicated::group_view> find_group() { return route_.find_group(left()); }
+  awaitable<std::optional<replicated::member_versions>> versions_at(address at);
   awaitable<std::string> foreign_endpoints(const std::vector<address>& shown);
   awaitable<void> require_changeable();
   awaitable<void> check_newcomer();
-  awaitable<raft::group_answer> try_change(raft::change_type type, node_id node, std::string at);
-  awaitable<void> change(raft::change_type type, node_id node, std::string at);
+  awaitable<replicated::group_answer> try_change(replicated::change_type type, node_id node, std::string at);
+  awaitable<void> change(replicated::change_type type, node_id node, std::string at);
   void print_done(const std::string& text) const;
 
   real::env& env_;

@@ -18,7 +18,7 @@ bool has_answered(const reply& got) {
 }  // namespace
 
 rpc_client_options route::connection_to(std::vector<address> nodes) const {
-  rpc_client_options options(std::move(nodes), raft::client_purpose, given_.cluster);
+  rpc_client_options options(std::move(nodes), replicated::client_purpose, given_.cluster);
   options.channel.expects_node_certificate = !given_.token.empty();
   options.channel.settings = operator_settings;
   options.channel.keepalive = member_limit;  // a server may close a silent connection during a long call
@@ -28,7 +28,7 @@ rpc_client_options route::connection_to(std::vector<address> nodes) const {
 
 byte_buffer route::wrapped(std::uint32_t method, bytes_view arguments) const {
   byte_buffer bytes;
-  write_value(bytes, raft::operator_request{method, std::string(as_text(arguments)), given_.group, given_.token});
+  write_value(bytes, replicated::operator_request{method, std::string(as_text(arguments)), given_.group, given_.token});
   return bytes;
 }
 
@@ -92,7 +92,7 @@ awaitable<sighting> route::look_at(address at, duration connect_timeout) {
   const reply got = co_await inquire(at, raft::member_view_method, connect_timeout);
   found.view.not_ready = got.status.ok() ? at.to_string() + ": malformed answer" : got.trouble;
   found.awaits_name_server = got.awaits_name_server;
-  if (got.status.ok()) found.view = read_value<raft::member_view>(got.result.view()).value_or(found.view);
+  if (got.status.ok()) found.view = read_value<replicated::member_view>(got.result.view()).value_or(found.view);
   if (has_answered(got)) {
     servers_.meet(at, found.view.id != 0 ? found.view.id : connections_.at(at.to_string()).report().peer.node);
   }
@@ -169,7 +169,7 @@ awaitable<std::string> route::look_for_group(std::vector<address> at, duration l
     if (got.is_refused(raft::refused_request)) {
       throw examples::exit_error(examples::exit_code::negative, got.trouble);
     }
-    std::optional<raft::group_view> seen = read_value<raft::group_view>(got.result.view());
+    std::optional<replicated::group_view> seen = read_value<replicated::group_view>(got.result.view());
     const bool has_group = got.status.ok() && seen && !seen->members.empty();
     if (has_group) {
       const sighting there = co_await look_at(each);
@@ -194,7 +194,7 @@ awaitable<std::string> route::look_for_group(std::vector<address> at, duration l
   co_return troubles;
 }
 
-awaitable<raft::group_view> route::find_group(duration limit) {
+awaitable<replicated::group_view> route::find_group(duration limit) {
   const time_point deadline = saturating_add(env().now(), limit);
   std::string troubles = co_await look_for_group(given_.endpoints, limit);
   while (seen_.members.empty() && awaits_name_server_ && env().now() < deadline) {
@@ -206,7 +206,7 @@ awaitable<raft::group_view> route::find_group(duration limit) {
 
 // --- requests to the leader
 
-awaitable<raft::group_answer> route::ask_once(std::uint32_t method, bytes_view arguments, duration limit) {
+awaitable<replicated::group_answer> route::ask_once(std::uint32_t method, bytes_view arguments, duration limit) {
   reply got;
   got.status = rpc_status(errc::closed, 0, "no leader");
   if (seen_.members.contains(seen_.leader)) got = co_await call_member(seen_.leader, method, arguments, limit);

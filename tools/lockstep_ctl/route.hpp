@@ -36,26 +36,26 @@ struct reply {
 /// What answers at an address.
 struct sighting {
   address at;
-  raft::member_view view;  ///< without one the id is 0, and not_ready has the reason
-  std::string trouble;     ///< from route::find_node(): why this is not that node; empty: it is
+  replicated::member_view view;  ///< without one the id is 0, and not_ready has the reason
+  std::string trouble;           ///< from route::find_node(): why this is not that node; empty: it is
   bool awaits_name_server = false;
 };
 
 /// Call find_group() first: it finds out whether the nodes are raft::members, or serve raft/operators.hpp.
-class route final : public raft::basic_leader_route<real::env> {
+class route final : public replicated::basic_leader_route<real::env> {
  public:
   /// @param given  must outlive this.
   route(real::env& env, const group_access& given)
       : basic_leader_route(env), given_(given), wraps_(given.group.has_value()) {}
 
   /// Prefers the view of a member that knows a leader. @throws exit_error
-  awaitable<raft::group_view> find_group(duration limit);
+  awaitable<replicated::group_view> find_group(duration limit);
   /// For a method that a member answers at once. Only silence ends it. @param connect_timeout  replaces member_limit.
   awaitable<reply> inquire(address at, std::uint32_t method, duration connect_timeout = member_limit);
   /// The address at which find_group() has got its view.
   [[nodiscard]] address informant() const { return address(seen_at_); }
   /// The id of the group that find_group() has found; 0 if its members name none.
-  [[nodiscard]] raft::group_id group() const noexcept { return group_; }
+  [[nodiscard]] replicated::group_id group() const noexcept { return group_; }
   /// Whether it is of another group. While no endpoint has named the group, also whether it may be.
   [[nodiscard]] bool is_other(const sighting& found) const {
     return found.view.group != 0 && (group_ != 0 ? found.view.group != group_ : !servers_.may_name_group(found.at));
@@ -76,7 +76,7 @@ class route final : public raft::basic_leader_route<real::env> {
   awaitable<raft::snapshot_info> back_up(std::string directory, time_point deadline);
 
  private:
-  awaitable<raft::group_answer> ask_once(std::uint32_t method, bytes_view arguments, duration limit) override;
+  awaitable<replicated::group_answer> ask_once(std::uint32_t method, bytes_view arguments, duration limit) override;
   awaitable<bool> find_leader(time_point deadline) override;
 
   awaitable<reply> call(address at, std::uint32_t method, bytes_view arguments, duration limit,
@@ -93,10 +93,10 @@ class route final : public raft::basic_leader_route<real::env> {
   std::map<std::string, rpc_client> connections_;  // by address; a new one costs up to four round trips
   std::map<std::string, std::string> failures_;    // by address
   lockstep::detail::server_list servers_{given_.endpoints};
-  raft::group_view seen_;
+  replicated::group_view seen_;
   std::string seen_at_;  // the address that seen_ is from
   node_id seen_by_ = 0;  // the node there
-  raft::group_id group_ = 0;
+  replicated::group_id group_ = 0;
   bool has_seen_leader_ = false;
   bool awaits_name_server_ = false;  // for some address of the last look_for_group()
 };

@@ -18,9 +18,9 @@ using raft::detail::service_verdict;
 
 namespace {
 
-raft::client_options client_options_of(const arguments& given) {
+replicated::client_options client_options_of(const arguments& given) {
   if (given.group) throw examples::usage_error("the groups of a host are no services: leave out --group");
-  raft::client_options options;
+  replicated::client_options options;
   options.cluster = given.cluster;
   options.members = given.endpoints;
   options.connection.connect_timeout = member_limit;
@@ -59,11 +59,11 @@ const part_shape& find_request(const raft::detail::service_shape& in, service_pa
                                           known.empty() ? "none" : fmt::to_string(fmt::join(known, ", "))));
 }
 
-bool has_verdict(const raft::group_answer& answer, service_verdict which) {
+bool has_verdict(const replicated::group_answer& answer, service_verdict which) {
   return answer.ok() && !answer.result.empty() && answer.result.view().front() == static_cast<std::byte>(which);
 }
 
-bool is_undecodable(const raft::group_answer& answer) {
+bool is_undecodable(const replicated::group_answer& answer) {
   return (answer.is_unsupported && !answer.outcome_unknown) || has_verdict(answer, service_verdict::unknown_request);
 }
 
@@ -80,7 +80,7 @@ awaitable<void> service_commands::fetch_types(std::uint32_t method) {
     route first_contact(env_, given_);
     (void)co_await first_contact.find_group(left());
   }
-  const raft::group_answer answer = co_await client_.ask(method, {}, left());
+  const replicated::group_answer answer = co_await client_.ask(method, {}, left());
   if (answer.error == errc::unknown_method || (answer.ok() && answer.result.empty())) {
     throw exit_error(exit_code::negative,
                      "the members announce no types: they run no service, or lockstep 0.2 or older");
@@ -120,10 +120,10 @@ std::string service_commands::encode(service_part use, const nlohmann::ordered_j
   }
 }
 
-awaitable<raft::group_answer> service_commands::send(service_part use, std::string request) {
-  awaitable<raft::group_answer> sent = use == service_part::apply ? client_.apply(as_bytes(request), left())
-                                       : given_.is_stale          ? client_.read_stale(as_bytes(request), left())
-                                                                  : client_.read(as_bytes(request), left());
+awaitable<replicated::group_answer> service_commands::send(service_part use, std::string request) {
+  awaitable<replicated::group_answer> sent = use == service_part::apply ? client_.apply(as_bytes(request), left())
+                                             : given_.is_stale          ? client_.read_stale(as_bytes(request), left())
+                                                                        : client_.read(as_bytes(request), left());
   co_return co_await std::move(sent);
 }
 
@@ -133,7 +133,7 @@ awaitable<void> service_commands::call(service_part use) {
   co_await fetch_types(given_.is_stale ? raft::any_shape_method : raft::shape_method);
   const std::string sorted = encode(use, value, element_order::sorted, log_warning);
   const auto number = static_cast<std::uint8_t>(sorted.front());
-  raft::group_answer answer = co_await send(use, sorted);
+  replicated::group_answer answer = co_await send(use, sorted);
   if (is_undecodable(answer)) {  // a set or map may have an order of its own
     const std::string as_given = encode(use, value, element_order::as_given);
     if (as_given != sorted) answer = co_await send(use, as_given);
@@ -191,7 +191,7 @@ awaitable<void> service_commands::watch() {
   co_await fetch_types(raft::any_shape_method);
   const part_finder type = [this] { return type_of(service_part::change); };
   if (!type()) throw exit_error(exit_code::negative, "the service publishes no changes");
-  raft::watch changes = client_.watch(given_.topic, given_.after);
+  replicated::watch changes = client_.watch(given_.topic, given_.after);
   for (;;) {
     const auto next = co_await changes.next();
     nlohmann::ordered_json line;

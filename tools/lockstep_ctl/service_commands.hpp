@@ -36,7 +36,7 @@ class service_commands {
                                    element_order order, const warning_handler& warn = {}) const;
   awaitable<void> fetch_types(std::uint32_t method);
   awaitable<void> call(raft::detail::service_part use);
-  awaitable<raft::group_answer> send(raft::detail::service_part use, std::string request);
+  awaitable<replicated::group_answer> send(raft::detail::service_part use, std::string request);
   awaitable<nlohmann::ordered_json> decode(bytes_view bytes, const part_finder& type);
   awaitable<void> report_rejection(const raft::detail::rejection_view& it);
 

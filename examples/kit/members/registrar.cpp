@@ -14,11 +14,11 @@ using namespace std::chrono_literals;
 
 namespace {
 
-raft::change change_of(const request& asked) {
-  raft::change one;
-  one.type = asked.what == verb::add       ? raft::change_type::add_learner
-             : asked.what == verb::promote ? raft::change_type::add_voter
-                                           : raft::change_type::remove;
+replicated::change change_of(const request& asked) {
+  replicated::change one;
+  one.type = asked.what == verb::add       ? replicated::change_type::add_learner
+             : asked.what == verb::promote ? replicated::change_type::add_voter
+                                           : replicated::change_type::remove;
   one.node = asked.node;
   if (asked.what == verb::add) one.address = asked.address;
   return one;
@@ -98,7 +98,7 @@ awaitable<answer> registrar::forward(request asked) {
 
 awaitable<answer> registrar::change(request asked) {
   const time_point deadline = env_.now() + asked.limit;
-  const raft::change one = change_of(asked);
+  const replicated::change one = change_of(asked);
   if (asked.what == verb::add && (asked.node == 0 || !address::parse(asked.address))) {
     co_return answer_with(verdict::refused, "expected an id of 1 or greater, and HOST:PORT");
   }
@@ -120,14 +120,14 @@ awaitable<answer> registrar::change(request asked) {
 }
 
 /// The library cannot look at a chat node, whose members connect through a mesh.
-awaitable<std::string> registrar::examine(const raft::change& wanted) {
+awaitable<std::string> registrar::examine(const replicated::change& wanted) {
   request listing;
   listing.is_direct = true;
   const answer there = co_await ask(env_, name_, wanted.address, listing);
   if (there.is == verdict::unsupported && !config().is_member(wanted.node)) {
     co_return fmt::format("the node at {} was not started with --join; nothing was changed", wanted.address);
   }
-  co_return raft::objection_to_newcomer(wanted, there.seen.node, static_cast<raft::group_id>(there.seen.group),
+  co_return raft::objection_to_newcomer(wanted, there.seen.node, static_cast<replicated::group_id>(there.seen.group),
                                         node_.status().group);
 }
 

@@ -43,12 +43,12 @@ class registrar {
   awaitable<answer> carry_out(request asked, const peer_info& caller);
   awaitable<answer> forward(request asked);
   awaitable<answer> change(request asked);
-  awaitable<std::string> examine(const raft::change& wanted);
+  awaitable<std::string> examine(const replicated::change& wanted);
 
   void report_changes();
 
   [[nodiscard]] answer answer_with(verdict is, std::string text = {}) const;
-  [[nodiscard]] const raft::configuration& config() const { return node_.core().members(); }
+  [[nodiscard]] const replicated::configuration& config() const { return node_.core().members(); }
   [[nodiscard]] node_id id() const { return node_.core().id(); }
 
   real::env& env_;
@@ -57,7 +57,7 @@ class registrar {
   const std::shared_ptr<spdlog::logger> log_;
   replicated::operator_rule operators_;
   index_t removed_at_ = 0;  // a leader has reported that this configuration excludes this node; 0: none
-  std::optional<raft::configuration> reported_;
+  std::optional<replicated::configuration> reported_;
   bool was_removed_ = false;
 };
 

@@ -431,7 +431,7 @@ TEST(raft_kv, answers_as_a_map_does_and_its_snapshots_are_of_one_moment) {
 
 TEST(raft_kv, with_sessions_a_repeated_cas_succeeds_once_and_repeats_its_answer) {
   kv::machine keys;
-  raft::sessions machine(keys);
+  replicated::sessions machine(keys);
   index_t index = 0;
   const auto apply = [&](const session_request& request) {
     byte_buffer payload;
@@ -451,7 +451,7 @@ TEST(raft_kv, with_sessions_a_repeated_cas_succeeds_once_and_repeats_its_answer)
 
   const byte_buffer snapshot = snapshot_of(machine);
   kv::machine other_keys;
-  raft::sessions other(other_keys);
+  replicated::sessions other(other_keys);
   ASSERT_FALSE(restore(other, snapshot.view(), 10));
   EXPECT_TRUE(equal(snapshot_of(other).view(), snapshot.view()));
   ASSERT_TRUE(other_keys.find("lock"));

@@ -172,14 +172,14 @@ class daily_work {
   void add_learner() {
     const workplace& learner = nodes_.add_site();
     run_.in().at(duration(random_.below(20'000'000'000)), [this, &learner] {
-      nodes_.change_members({raft::change_type::add_learner, learner.id, address_of(learner.id)});
+      nodes_.change_members({replicated::change_type::add_learner, learner.id, address_of(learner.id)});
     });
   }
 
   /// The first attempt may have met a fault.
   void finish_adding() {
     workplace& learner = nodes_.sites.back();
-    nodes_.await_change({raft::change_type::add_learner, learner.id, address_of(learner.id)});
+    nodes_.await_change({replicated::change_type::add_learner, learner.id, address_of(learner.id)});
     nodes_.members.push_back(&learner);
   }
 

@@ -22,9 +22,9 @@ class episodes {
 
  private:
   void replace_founder() {
-    nodes_.await_change({raft::change_type::add_voter, nodes_.sites.back().id, ""});
+    nodes_.await_change({replicated::change_type::add_voter, nodes_.sites.back().id, ""});
     const auto leaving = nodes_.members.begin() + static_cast<std::ptrdiff_t>(random_.below(founders));
-    nodes_.await_change({raft::change_type::remove, (*leaving)->id, ""});
+    nodes_.await_change({replicated::change_type::remove, (*leaving)->id, ""});
     (*leaving)->computer->crash();
     nodes_.members.erase(leaving);
     nodes_.settle();

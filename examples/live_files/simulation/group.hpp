@@ -151,11 +151,11 @@ class group {
   }
 
   /// Asks a running member for the change, and does not wait.
-  void change_members(const raft::change& wanted) {
+  void change_members(const replicated::change& wanted) {
     workplace& at = any_member();
     if (at.running && !at.computer->paused()) at.tasks->spawn(ask_for(*at.running, wanted));
   }
-  void await_change(const raft::change& wanted) {
+  void await_change(const replicated::change& wanted) {
     for (const duration deadline = now() + std::chrono::seconds(120); has_changed_ != wanted;) {
       run_.require(now() < deadline, "the members do not change");
       change_members(wanted);
@@ -189,8 +189,8 @@ class group {
            !at.disk.users().look(at.renamed->path).value_or(stamp()).is_same_inode(at.renamed->item);
   }
 
-  awaitable<void> ask_for(replica& at, raft::change wanted) {
-    const raft::group_answer done = co_await at.member().change(wanted, std::chrono::seconds(2));
+  awaitable<void> ask_for(replica& at, replicated::change wanted) {
+    const replicated::group_answer done = co_await at.member().change(wanted, std::chrono::seconds(2));
     if (done.ok()) has_changed_ = wanted;
   }
 
@@ -271,7 +271,7 @@ class group {
 
   sim::simulation& run_;
   sim::random_stream random_;
-  raft::change has_changed_;
+  replicated::change has_changed_;
   std::string last_taken_;
   index_t noted_ = 0;  // the timeline has the records up to this one
 };

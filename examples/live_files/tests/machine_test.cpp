@@ -11,7 +11,7 @@ namespace lockstep::live_files {
 namespace {
 
 /// Node 1, which applies the changes of node 2.
-class live_machine : public testing::Test, public raft::snapshot_sink, public raft::snapshot_source {
+class live_machine : public testing::Test, public replicated::snapshot_sink, public replicated::snapshot_source {
  protected:
   static content_hash hash_of_text(const std::string& text) { return hash_of(as_bytes(text)); }
 
@@ -32,7 +32,7 @@ class live_machine : public testing::Test, public raft::snapshot_sink, public ra
     return made;
   }
   byte_buffer apply(machine& to, index_t session, const byte_buffer& command) {
-    raft::entry next;
+    replicated::entry next;
     next.at.index = ++last;
     next.session = session;
     next.payload = command.view();

@@ -33,7 +33,7 @@ class live_proposer : public testing::Test {
 
   awaitable<byte_buffer> commit(bytes_view command) {
     elapsed += std::exchange(without_majority, 0s);
-    raft::entry next;
+    replicated::entry next;
     next.at.index = ++last;
     next.time_ns = static_cast<std::uint64_t>((start + elapsed + log_ahead).count());
     next.payload = command;

@@ -10,13 +10,13 @@ namespace lockstep::prkdb {
 
 inline constexpr std::string_view snapshot_magic = "PRKDBSN1";
 
-awaitable<void> write_block(raft::snapshot_sink& to, bytes_view content);
+awaitable<void> write_block(replicated::snapshot_sink& to, bytes_view content);
 /// @throws system_error: corrupt, truncated.
-awaitable<void> read_block(raft::snapshot_source& from, byte_buffer& content);
+awaitable<void> read_block(replicated::snapshot_source& from, byte_buffer& content);
 /// Reads the first block. @throws as read_block().
-awaitable<state_summary> read_summary(raft::snapshot_source& from);
+awaitable<state_summary> read_summary(replicated::snapshot_source& from);
 /// The same; with `whole` it verifies the other blocks too.
-awaitable<position> read_position(raft::snapshot_source& from, bool whole);
+awaitable<position> read_position(replicated::snapshot_source& from, bool whole);
 
 /// Lets other coroutines run.
 awaitable<void> yield();

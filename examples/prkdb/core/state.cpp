@@ -108,7 +108,7 @@ entry state::find(std::string_view collection, std::string_view key) {
   return entry::of(engine_->get(storage_key(collection, key)));
 }
 
-void state::apply(const raft::entry& next, byte_buffer& result) {
+void state::apply(const replicated::entry& next, byte_buffer& result) {
   given_ = next.at.index;
   if (next.at.index <= at().index) return result.append(as_bytes(was_rejected(next.at.index) ? "!" : ""));
   const std::vector<mutation>& all = reader_.read(next.payload);
@@ -153,7 +153,7 @@ void state::forget_rejections(index_t before) {
   if (!keys.empty()) engine_->commit();
 }
 
-awaitable<void> state::snapshot(raft::snapshot_sink& to) {
+awaitable<void> state::snapshot(replicated::snapshot_sink& to) {
   const auto all = engine_->view_from(summary_key() + '\0');
   const std::string head = std::string(snapshot_magic) + to_bytes(summary_);
   engine_->flush();
@@ -161,13 +161,13 @@ awaitable<void> state::snapshot(raft::snapshot_sink& to) {
   co_await write_entries(*all, to);
 }
 
-awaitable<void> state::digest(raft::snapshot_sink& to) {
+awaitable<void> state::digest(replicated::snapshot_sink& to) {
   if (given_ != at().index) throw error(fault::unavailable, "the engine is ahead of the log");
   const auto all = engine_->view_from(first_user_key);
   co_await write_entries(*all, to);
 }
 
-awaitable<void> state::write_entries(engine::view& all, raft::snapshot_sink& to) {
+awaitable<void> state::write_entries(engine::view& all, replicated::snapshot_sink& to) {
   const std::string of_counts = count_key("");
   byte_buffer block;
   do {
@@ -179,7 +179,7 @@ awaitable<void> state::write_entries(engine::view& all, raft::snapshot_sink& to)
   } while (!block.empty());
 }
 
-awaitable<void> state::restore(raft::snapshot_source& from) {
+awaitable<void> state::restore(replicated::snapshot_source& from) {
   const state_summary restored = co_await read_summary(from);
   if (is_whole_ && restored.at.index <= at().index) co_return;
   clear();

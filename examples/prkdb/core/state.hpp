@@ -32,7 +32,7 @@ struct state_summary {
   counts changes;  ///< by collection
 };
 
-/// A raft::state_machine, and in RocksDB a raft::stored_machine. Thread safety: none.
+/// A replicated::state_machine, and in RocksDB a replicated::stored_machine. Thread safety: none.
 class state {
  public:
   explicit state(std::unique_ptr<engine> in);
@@ -62,7 +62,7 @@ class state {
   static void append_era(byte_buffer& record, index_t first_version);
 
   /// Appends a byte to `result` if the record is rejected. Skips what the engine has kept from the last process.
-  void apply(const raft::entry& next, byte_buffer& result);
+  void apply(const replicated::entry& next, byte_buffer& result);
   void begin_epoch(const position& at, const claim& by);
 
   /// Whether a condition of the record failed. Such a record is in the log, and has changed nothing.
@@ -70,12 +70,12 @@ class state {
   void forget_rejections(index_t before);
 
   /// See snapshot.hpp.
-  awaitable<void> snapshot(raft::snapshot_sink& to);
+  awaitable<void> snapshot(replicated::snapshot_sink& to);
   /// Keeps a state that is ahead of the snapshot.
-  awaitable<void> restore(raft::snapshot_source& from);
+  awaitable<void> restore(replicated::snapshot_source& from);
   void clear();
   /// Writes the users' entries. @throws error: unavailable while the engine is ahead of the applied records.
-  awaitable<void> digest(raft::snapshot_sink& to);
+  awaitable<void> digest(replicated::snapshot_sink& to);
 
   std::optional<std::string> stored();
   void commit(std::string_view mark);
@@ -94,7 +94,7 @@ class state {
   void commit_with(Change change, const std::vector<mutation>& all = {});
   void read_internal_entries();
   void note_internal(std::string_view key, const entry& written);
-  static awaitable<void> write_entries(engine::view& all, raft::snapshot_sink& to);
+  static awaitable<void> write_entries(engine::view& all, replicated::snapshot_sink& to);
 
   const std::unique_ptr<engine> engine_;
   state_summary summary_;

@@ -11,7 +11,7 @@ namespace lockstep::prkdb {
 /// @param until  ends the wait for their acknowledgement.
 template <class Engine>
 awaitable<void> commit_batch(node& of, Engine& engine, std::span<const bytes_view> records,
-                             raft::batch_answers& answers, writer by, time_point until) {
+                             replicated::batch_answers& answers, writer by, time_point until) {
   if (records.empty()) co_return;
   typename Engine::pass pass(engine, load_of(records), std::min(by.deadline, until));
   if (!pass.try_enter(of.in.now())) co_await pass.wait(by.client);

@@ -13,7 +13,7 @@
 namespace lockstep::prkdb {
 namespace {
 
-struct snapshot_file final : raft::snapshot_sink {
+struct snapshot_file final : replicated::snapshot_sink {
   explicit snapshot_file(raft::basic_snapshot_store<env>::writer& to) : file(to) {}
   awaitable<void> write(bytes_view bytes) override { return file.write(bytes); }
   raft::basic_snapshot_store<env>::writer& file;
@@ -22,7 +22,7 @@ struct snapshot_file final : raft::snapshot_sink {
 class cluster_replicator final : public replicator {
  public:
   explicit cluster_replicator(node& of) : node_(of), tasks_(of.in.get_executor()) {
-    gathered_.send_by(std::bind_front(&cluster_replicator::commit_gathered, this), raft::batch_target::this_node);
+    gathered_.send_by(std::bind_front(&cluster_replicator::commit_gathered, this), replicated::batch_target::this_node);
   }
 
   awaitable<void> open() override {
@@ -81,8 +81,8 @@ class cluster_replicator final : public replicator {
   membership* members() override { return &*members_; }
 
   awaitable<std::optional<position>> commit(bytes_view record, writer by) override {
-    raft::group_answer together;
-    raft::request_batches<env>::seat seat(gathered_, time_point::max(), together);
+    replicated::group_answer together;
+    replicated::request_batches<env>::seat seat(gathered_, time_point::max(), together);
     last_deadline_ = by.deadline;
     seat.enter(record);
     while (seat.must_wait()) co_await seat.wait();
@@ -103,7 +103,8 @@ class cluster_replicator final : public replicator {
     }
   }
 
-  awaitable<void> commit_many(std::span<const bytes_view> records, raft::batch_answers& answers, writer by) override {
+  awaitable<void> commit_many(std::span<const bytes_view> records, replicated::batch_answers& answers,
+                              writer by) override {
     return commit_batch(node_, *raft_, records, answers, by, node_.in.now() + limit_for(by));
   }
 
@@ -173,12 +174,12 @@ class cluster_replicator final : public replicator {
     }
   }
 
-  awaitable<raft::call_effect> commit_gathered(bytes_view arguments, byte_buffer& result, duration /*limit*/) {
-    const raft::batch_requests records = raft::batch_requests::decode(arguments).value();
-    raft::batch_answers answers(result);
+  awaitable<replicated::call_effect> commit_gathered(bytes_view arguments, byte_buffer& result, duration /*limit*/) {
+    const replicated::batch_requests records = replicated::batch_requests::decode(arguments).value();
+    replicated::batch_answers answers(result);
     const writer all{0, last_deadline_};
     co_await commit_many(records.all, answers, all);
-    co_return raft::call_effect::applied;
+    co_return replicated::call_effect::applied;
   }
 
   [[nodiscard]] raft::node_options options() const {
@@ -315,7 +316,7 @@ class cluster_replicator final : public replicator {
   time_point applied_at_{};
   time_point last_deadline_{};  // of a gathered write; those of a refused batch go alone, with their own
   timed_waits<env> new_leader_{node_.in};
-  raft::request_batches<env> gathered_{node_.in, 0};  // the records of all connections share steps of the core
+  replicated::request_batches<env> gathered_{node_.in, 0};  // the records of all connections share steps of the core
   task_group tasks_;
 };
 

@@ -122,7 +122,8 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
     co_return std::nullopt;
   }
 
-  awaitable<void> commit_many(std::span<const bytes_view> records, raft::batch_answers& answers, writer by) override {
+  awaitable<void> commit_many(std::span<const bytes_view> records, replicated::batch_answers& answers,
+                              writer by) override {
     return commit_batch(node_, shipping_, records, answers, by, time_point::max());
   }
 
@@ -367,7 +368,7 @@ class log_replicator final : public replicator, shipping::state, shipping::basic
 
   // --- reports, and the lag
 
-  void report(const raft::member_event& event) override {
+  void report(const replicated::member_event& event) override {
     event.is_trouble ? node_.warn(event.text) : node_.inform(event.text);
   }
   void split_brain(const std::string& text) override { node_.split_brain(text); }

@@ -89,12 +89,12 @@ awaitable<member_list> membership::list(const members_request& asked) {
 
 void membership::serve_operators(rpc_service& on) {
   raft::operator_options with;
-  with.objection = [this](const raft::operator_request& asked) { return objection_to(asked); };
+  with.objection = [this](const replicated::operator_request& asked) { return objection_to(asked); };
   with.not_ready = [this] { return node_.status().health.error.value_or(""); };
   raft::serve_operators(node_.in, on, raft_, std::move(with));
 }
 
-std::string membership::objection_to(const raft::operator_request& asked) {
+std::string membership::objection_to(const replicated::operator_request& asked) {
   const bool only_looks = asked.method == raft::find_leader_method || asked.method == raft::member_view_method ||
                           asked.method == raft::log_writes_method;
   try {
@@ -139,21 +139,21 @@ awaitable<void> membership::add(const std::string& name, const std::string& addr
   const stored_name entry{name, true};
   co_await store(number, entry);
   require_free(name, address);  // another request may have come between
-  const raft::change adding{raft::change_type::add_learner, number, address};
+  const replicated::change adding{replicated::change_type::add_learner, number, address};
   co_await commit(adding, name, node_.config.timing.request_timeout);
   node_.inform(fmt::format("added {} at {} as a learner", name, address));
 }
 
 awaitable<void> membership::promote(const std::string& name, duration wait) {
   require_member(name);
-  const raft::change promoting{raft::change_type::add_voter, member_number(name), ""};
+  const replicated::change promoting{replicated::change_type::add_voter, member_number(name), ""};
   co_await commit(promoting, name, wait);
   node_.inform(fmt::format("promoted {} to a voter", name));
 }
 
 awaitable<void> membership::remove(const std::string& name) {
   require_member(name);
-  const raft::change removing{raft::change_type::remove, member_number(name), ""};
+  const replicated::change removing{replicated::change_type::remove, member_number(name), ""};
   refuse_for(raft_.check_change(removing), name);
   if (removing.node == raft_.core().id()) {  // as a follower it still learns the outcome of its pending writes
     (void)co_await comes_to_apply(raft_.log().last());
@@ -190,14 +190,14 @@ awaitable<bool> membership::comes_to_apply(position at) {
   co_return !late && is_in_its_term();
 }
 
-awaitable<void> membership::commit(const raft::change& one, const std::string& name, duration limit) {
+awaitable<void> membership::commit(const replicated::change& one, const std::string& name, duration limit) {
   auto changing = raft_.apply_change(one, limit);
   const raft::change_outcome done = co_await std::move(changing);
   refuse_for(done.why, name);
   if (done.is_refused()) throw error(fault::refused, name + ": " + done.text);
   if (done.error == errc::not_leader) throw not_leader(node_.config.self_node.id, node_.role->leader_address());
-  const bool is_logged = group().is_member(one.node) == (one.type != raft::change_type::remove) &&
-                         group().voters.contains(one.node) == (one.type == raft::change_type::add_voter);
+  const bool is_logged = group().is_member(one.node) == (one.type != replicated::change_type::remove) &&
+                         group().voters.contains(one.node) == (one.type == replicated::change_type::add_voter);
   if (done.error == errc::timed_out && is_logged) {
     const position at{raft_.core().term(), raft_.core().members_index(), 0};
     const bool is_committed = co_await comes_to_apply(at);
@@ -208,14 +208,14 @@ awaitable<void> membership::commit(const raft::change& one, const std::string& n
   if (done.error) throw error(fault::unavailable, "the leader is busy with another change, or its disk is full");
 }
 
-void membership::refuse_for(raft::change_error why, const std::string& name) const {
-  if (why == raft::change_error::no_voters_left) throw error(fault::refused, name + " is the last voter");
-  if (why == raft::change_error::no_majority_left) {
+void membership::refuse_for(replicated::change_error why, const std::string& name) const {
+  if (why == replicated::change_error::no_voters_left) throw error(fault::refused, name + " is the last voter");
+  if (why == replicated::change_error::no_majority_left) {
     throw error(
         fault::refused,
         "without " + name + ", the reachable voters would be no quorum; start or remove the unreachable voters first");
   }
-  if (why != raft::change_error::not_caught_up) return;
+  if (why != replicated::change_error::not_caught_up) return;
   std::string trouble;
   const raft::node_status now = raft_.status();
   for (const raft::member_status& each : now.members) {

@@ -46,19 +46,19 @@ class membership {
     bool was_added = false;  // so its address in replication_config::members no longer counts
   };
 
-  [[nodiscard]] const raft::configuration& group() const { return raft_.core().members(); }
+  [[nodiscard]] const replicated::configuration& group() const { return raft_.core().members(); }
   [[nodiscard]] const replica_node* configured(node_id number) const;
   std::optional<stored_name> stored(node_id number);
   awaitable<void> store(node_id number, const stored_name& entry);
 
   [[nodiscard]] std::string address_of(node_id number) const;
   bool is_called(node_id number, const std::string& name);
-  std::string objection_to(const raft::operator_request& asked);
+  std::string objection_to(const replicated::operator_request& asked);
   void require_member(const std::string& name);
   void require_free(const std::string& name, const std::string& address);
-  awaitable<void> commit(const raft::change& one, const std::string& name, duration limit);
+  awaitable<void> commit(const replicated::change& one, const std::string& name, duration limit);
   awaitable<bool> comes_to_apply(position at);
-  void refuse_for(raft::change_error why, const std::string& name) const;
+  void refuse_for(replicated::change_error why, const std::string& name) const;
 
   awaitable<void> add(const std::string& name, const std::string& address);
   awaitable<void> promote(const std::string& name, duration wait);

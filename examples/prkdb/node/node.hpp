@@ -72,7 +72,7 @@ class node final : public endpoint {
   awaitable<write_token> write(const write_batch& batch) override { return write(batch, writer()); }
   awaitable<write_token> write(const write_batch& batch, writer by);
   /// Carries out the first of several encoded write_batches together. The others need write(), which waits or refuses.
-  awaitable<void> write_many(std::span<const bytes_view> requests, raft::batch_answers& answers, writer by);
+  awaitable<void> write_many(std::span<const bytes_view> requests, replicated::batch_answers& answers, writer by);
   /// Takes the writes of another leader, with their histories. Idempotent.
   /// @param their_settings  of another region. @throws error: refused, at a conflict that it resolves differently.
   awaitable<void> merge(const std::vector<item>& theirs, const database_settings* their_settings = nullptr);

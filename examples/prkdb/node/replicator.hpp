@@ -55,7 +55,8 @@ class replicator {
   /// Completes when the record is acknowledged and applied here. @return nothing: it was rejected. @throws error.
   virtual awaitable<std::optional<position>> commit(bytes_view record, writer by) = 0;
   /// Commits the first of `records` with one wait, and answers as lockstep/service/batch_format.hpp says.
-  virtual awaitable<void> commit_many(std::span<const bytes_view> records, raft::batch_answers& answers, writer by) = 0;
+  virtual awaitable<void> commit_many(std::span<const bytes_view> records, replicated::batch_answers& answers,
+                                      writer by) = 0;
   /// Completes when the state has all acknowledged writes. @throws error.
   virtual awaitable<void> barrier() = 0;
   /// Whether a leader has applied all records of the leaders before it.

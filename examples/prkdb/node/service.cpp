@@ -24,10 +24,10 @@ awaitable<void> answer_write(node& self, bytes_view in, const rpc_request& call,
 }
 
 awaitable<void> answer_write_many(node& self, bytes_view in, const rpc_request& call, byte_buffer& out) {
-  const std::optional<raft::batch_requests> requests = raft::batch_requests::decode(in);
+  const std::optional<replicated::batch_requests> requests = replicated::batch_requests::decode(in);
   if (!requests) throw error(fault::invalid, "the request is malformed");
   field_writer(out).number(self.config.partition.index).number(self.config.partition.count);
-  raft::batch_answers answers(out);
+  replicated::batch_answers answers(out);
   co_await self.write_many(requests->all, answers, writer_of(call));
 }
 

@@ -99,7 +99,7 @@ awaitable<write_token> node::write(const write_batch& batch, writer by) {
   co_return write_token::of(*at, config.partition);
 }
 
-awaitable<void> node::write_many(std::span<const bytes_view> requests, raft::batch_answers& answers, writer by) {
+awaitable<void> node::write_many(std::span<const bytes_view> requests, replicated::batch_answers& answers, writer by) {
   require_leader();
   std::vector<std::string> records, held;
   try {

@@ -218,7 +218,7 @@ TEST(prkdb_engines, rocksdb_keeps_the_position_with_the_data_and_applies_no_reco
   byte_buffer plain, result;
   append_mutation(plain, {"c", "k", "{}", "", {}});
   const std::string record = pack(as_text(plain.view()));
-  const raft::entry first{{1, 5, 7}, 0, as_bytes(record)};
+  const replicated::entry first{{1, 5, 7}, 0, as_bytes(record)};
   state(open_rocksdb_engine(directory.path())).apply(first, result);
   state again(open_rocksdb_engine(directory.path()));
   EXPECT_EQ(again.at(), first.at);

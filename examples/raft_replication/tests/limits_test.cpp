@@ -22,12 +22,12 @@ TEST(raft_replication_limits, the_longest_command_fits_into_a_record) {
   byte_buffer bytes;
   encode(bytes, longest);
   EXPECT_EQ(bytes.size(), raft::kv::max_command_bytes);
-  raft::session_command sent;
+  replicated::session_command sent;
   sent.session = 1;
   sent.sequence = 1;
   sent.payload = bytes.view();
   byte_buffer request;
-  raft::encode_session_request(request, sent);
+  replicated::encode_session_request(request, sent);
   EXPECT_LE(sizeof(std::uint64_t) + request.size(), log_options().max_payload_bytes) << "behind the entry's time";
 }
 

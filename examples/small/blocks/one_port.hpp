@@ -8,15 +8,17 @@ using namespace lockstep;
 struct turnstile {
   std::uint64_t visitors = 0;
 
-  void apply(const raft::entry&, byte_buffer& result) { write_value(result, ++visitors); }
-  awaitable<void> snapshot(raft::snapshot_sink& to) const { return raft::write_snapshot(to, visitors); }
-  awaitable<void> restore(raft::snapshot_source& from) { visitors = co_await raft::read_snapshot<std::uint64_t>(from); }
+  void apply(const replicated::entry&, byte_buffer& result) { write_value(result, ++visitors); }
+  awaitable<void> snapshot(replicated::snapshot_sink& to) const { return replicated::write_snapshot(to, visitors); }
+  awaitable<void> restore(replicated::snapshot_source& from) {
+    visitors = co_await replicated::read_snapshot<std::uint64_t>(from);
+  }
 };
 inline constexpr rpc_method<rpc_nothing, std::uint64_t> visit_method{1};
 
 template <class Env>
 awaitable<std::uint64_t> count_visitor(shipping::basic_member<Env>& replica) {
-  const raft::group_answer done = co_await replica.apply(as_bytes("visit"), std::chrono::seconds(20));
+  const replicated::group_answer done = co_await replica.apply(as_bytes("visit"), std::chrono::seconds(20));
   if (!done.ok()) throw system_error(done.error);
   co_return read_value<std::uint64_t>(done.result.view()).value();
 }

@@ -4,12 +4,12 @@
 #include <iostream>
 #include <lockstep/run.hpp>
 
-const raft::cluster cluster("ledger", {{1, "unix:1.socket"}, {2, "unix:2.socket"}, {3, "unix:3.socket"}});
+const replicated::cluster cluster("ledger", {{1, "unix:1.socket"}, {2, "unix:2.socket"}, {3, "unix:3.socket"}});
 
 awaitable<void> keep_books(real::env& env, node_id id) {
   ledger state("ledger-" + std::to_string(id) + ".db");
-  raft::member_options with;
-  with.on_event = [](const raft::member_event& it) {
+  replicated::member_options with;
+  with.on_event = [](const replicated::member_event& it) {
     std::cerr << (it.is_trouble ? "warning: " : "") << it.text << '\n';
   };
   const auto member = co_await books::open(env, cluster, id, state, "", raft::node_options(), with);

@@ -34,11 +34,12 @@ struct ledger {
   ledger(const ledger&) = delete;
   ~ledger() { sqlite3_close(db); }
 
-  void apply(const pay& it, const raft::context& now) const {
-    if (it.amount != std::int32_t(it.amount) || it.delay > std::chrono::years(1)) throw raft::rejected("out of range");
+  void apply(const pay& it, const replicated::context& now) const {
+    if (it.amount != std::int32_t(it.amount) || it.delay > std::chrono::years(1))
+      throw replicated::rejected("out of range");
     if (now.version >= 1 && it.amount < 0) {
       const std::int64_t funds = read(it.who) - (now.version >= 2 ? reserved(it.who) : 0);
-      if (funds + it.amount < 0) throw raft::rejected("no funds");
+      if (funds + it.amount < 0) throw replicated::rejected("no funds");
     }
     const std::int64_t due = it.delay > duration(0) ? (now.time + it.delay).time_since_epoch().count() : 0;
     write("insert into entries values(?1, ?2, ?3)", {it.who, it.amount, due});
@@ -47,11 +48,11 @@ struct ledger {
   [[nodiscard]] std::int64_t read(const balance& who) const { return sum(who, "due = 0"); }
   [[nodiscard]] std::int64_t reserved(const std::string& who) const { return -sum(who, "due > 0 and amount < 0"); }
 
-  [[nodiscard]] std::optional<raft::log_time> next_deadline() const {  // also fires in an idle group
+  [[nodiscard]] std::optional<replicated::log_time> next_deadline() const {  // also fires in an idle group
     const std::int64_t due = sql("select '', 0, min(due) from entries where due > 0", {})[0].due;
-    return due == 0 ? std::nullopt : std::optional(raft::log_time(duration(due)));
+    return due == 0 ? std::nullopt : std::optional(replicated::log_time(duration(due)));
   }
-  void on_deadline(const raft::context& now) const {
+  void on_deadline(const replicated::context& now) const {
     write("update entries set due = 0 where due between 1 and ?3", {"", 0, now.time.time_since_epoch().count()});
   }
 
@@ -64,11 +65,11 @@ struct ledger {
     sql("commit", {});
   }
 
-  awaitable<void> snapshot(raft::snapshot_sink& to) const {  // for comparing, and for a member that lags far
-    return raft::write_snapshot(to, sql("select * from entries order by rowid", {}));
+  awaitable<void> snapshot(replicated::snapshot_sink& to) const {  // for comparing, and for a member that lags far
+    return replicated::write_snapshot(to, sql("select * from entries order by rowid", {}));
   }
-  awaitable<void> restore(raft::snapshot_source& from) const {
-    const auto all = co_await raft::read_snapshot<std::vector<row>>(from);
+  awaitable<void> restore(replicated::snapshot_source& from) const {
+    const auto all = co_await replicated::read_snapshot<std::vector<row>>(from);
     const bool had_blobs = !sql("select '' from entries where typeof(who) = 'blob' limit 1", {}).empty();
     write("delete from entries", {});
     for (const row& each : all) write("insert into entries values(?1, ?2, ?3)", each);
@@ -112,4 +113,4 @@ struct ledger {
   sqlite3* db = nullptr;
   const bool is_on_disk;
 };
-using books = raft::service<ledger, raft::retired<0>, pay, raft::numbered<10, balance>>;
+using books = raft::service<ledger, replicated::retired<0>, pay, replicated::numbered<10, balance>>;

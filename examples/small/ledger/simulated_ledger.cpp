@@ -8,7 +8,7 @@
 #include <iostream>
 using namespace std::chrono_literals;
 
-awaitable<void> spend(sim::env& env, raft::cluster cluster) {
+awaitable<void> spend(sim::env& env, replicated::cluster cluster) {
   books::client client(env, cluster);
   const balance account("ann\0\xff", 5);  // not valid as text
   for (int left = 100; left != 0; --left) {
@@ -16,7 +16,7 @@ awaitable<void> spend(sim::env& env, raft::cluster cluster) {
     const pay next{account, amount, std::chrono::milliseconds(env.random() % 2 * 700)};
     try {
       co_await client.apply(next);
-    } catch (const raft::rejected&) {
+    } catch (const replicated::rejected&) {
       if (amount > 0) throw;
     }
     const std::int64_t booked = co_await client.read(account);

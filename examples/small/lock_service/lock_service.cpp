@@ -2,7 +2,7 @@
 #include <iostream>
 #include "locks.hpp"
 
-const raft::cluster cluster("locks", {{1, "unix:1.socket"}, {2, "unix:2.socket"}, {3, "unix:3.socket"}});
+const replicated::cluster cluster("locks", {{1, "unix:1.socket"}, {2, "unix:2.socket"}, {3, "unix:3.socket"}});
 
 awaitable<void> work(real::env& env) {
   service::client client(env, cluster);  // finds the leader, reconnects, keeps a session

@@ -20,19 +20,19 @@ struct answer {
 
 struct locks {
   struct holder {
-    raft::session_id who = 0;
-    raft::log_time until{};
+    replicated::session_id who = 0;
+    replicated::log_time until{};
     std::uint64_t token = 0;
   };
   std::map<std::string, holder> all;  // also the snapshot
 
-  answer apply(const acquire& wanted, const raft::context& now) {  // runs once on every node, in log order
+  answer apply(const acquire& wanted, const replicated::context& now) {  // runs once on every node, in log order
     holder& at = all[wanted.lock];
     if (at.who != 0 && at.until > now.time) return {false, at.token};
     at = {now.session, saturating_add(now.time, wanted.lease), at.token + 1};
     return {true, at.token};
   }
-  answer apply(const release& freed, const raft::context& now) {
+  answer apply(const release& freed, const replicated::context& now) {
     holder& at = all[freed.lock];
     const bool mine = at.who == now.session;
     if (mine) at.who = 0;

@@ -18,14 +18,14 @@ struct draft_locks : locks {
   std::map<std::string, wall_time> ends;
 
   using locks::apply;
-  answer apply(const draft_acquire& wanted, const raft::context& now) {
+  answer apply(const draft_acquire& wanted, const replicated::context& now) {
     if (wanted.now > ends[wanted.lock]) all[wanted.lock].who = 0;
     const answer got = apply(acquire{wanted.lock, 1000h}, now);
     if (got.done) ends[wanted.lock] = wanted.now + wanted.lease;
     return got;
   }
-  awaitable<void> snapshot(raft::snapshot_sink&) { co_return; }  // the run is too short for a snapshot
-  awaitable<void> restore(raft::snapshot_source&) { co_return; }
+  awaitable<void> snapshot(replicated::snapshot_sink&) { co_return; }  // the run is too short for a snapshot
+  awaitable<void> restore(replicated::snapshot_source&) { co_return; }
 };
 using draft_service = raft::service<draft_locks, draft_acquire, release>;
 
@@ -35,7 +35,7 @@ draft_acquire wanted_from(draft_service, sim::env& env) { return {"file", lease,
 
 // Acquires and releases the lock in a loop. `last` is the last token that any client was given.
 template <class Service>
-awaitable<void> take_turns(sim::env& env, const raft::cluster& cluster, std::uint64_t& last) {
+awaitable<void> take_turns(sim::env& env, const replicated::cluster& cluster, std::uint64_t& last) {
   typename Service::template client<sim::env> client(env, cluster);
   const release freed{"file"};
   for (;;) {
@@ -57,7 +57,7 @@ awaitable<void> take_turns(sim::env& env, const raft::cluster& cluster, std::uin
 
 template <class Service>
 void share_a_lock(sim::simulation& run) {
-  const auto cluster = std::make_shared<raft::cluster>(
+  const auto cluster = std::make_shared<replicated::cluster>(
       "locks", std::map<node_id, std::string>{{1, "n1:7101"}, {2, "n2:7101"}, {3, "n3:7101"}});
   const auto last = std::make_shared<std::uint64_t>();
   for (node_id id = 1; id <= 3; ++id) {

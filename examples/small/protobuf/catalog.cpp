@@ -9,12 +9,12 @@ using namespace lockstep;
 struct catalog {
   std::map<std::string, shop::Item> all;
 
-  shop::Item apply(const shop::Put& it, const raft::context&) { return all[it.item().name()] = it.item(); }
+  shop::Item apply(const shop::Put& it, const replicated::context&) { return all[it.item().name()] = it.item(); }
   shop::Item read(const shop::Get& it) const { return all.contains(it.name()) ? all.at(it.name()) : shop::Item(); }
 };
 using service = raft::service<catalog, shop::Put, shop::Get>;
 
-const raft::cluster three_nodes("catalog", {{1, "unix:1.socket"}, {2, "unix:2.socket"}, {3, "unix:3.socket"}});
+const replicated::cluster three_nodes("catalog", {{1, "unix:1.socket"}, {2, "unix:2.socket"}, {3, "unix:3.socket"}});
 
 awaitable<void> print_tea(real::env& env) {
   service::client client(env, three_nodes);

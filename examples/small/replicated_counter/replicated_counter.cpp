@@ -7,18 +7,18 @@ using namespace lockstep;
 struct counter {
   std::uint64_t sum = 0;
 
-  void apply(const raft::entry& next, byte_buffer& result) {  // may depend only on the state and the entry
+  void apply(const replicated::entry& next, byte_buffer& result) {  // may depend only on the state and the entry
     sum += next.payload.size();
     field_writer(result).number(sum);
   }
-  awaitable<void> snapshot(raft::snapshot_sink& to) {
+  awaitable<void> snapshot(replicated::snapshot_sink& to) {
     byte_buffer bytes;
     field_writer(bytes).number(sum);
     co_await to.write(bytes.view());
   }
-  awaitable<void> restore(raft::snapshot_source& from) {
+  awaitable<void> restore(replicated::snapshot_source& from) {
     std::array<std::byte, sizeof sum> bytes;
-    co_await raft::read_whole(from, bytes);
+    co_await replicated::read_whole(from, bytes);
     sum = load_le<std::uint64_t>(bytes.data());
   }
 };

@@ -49,9 +49,10 @@ awaitable<void> back_up_shards(real::env& env, const command_line& given) {
   const std::string backup = examples::open_data_directory(given.backup).path;
   std::vector<address> machines;
   for (const auto& each : given.machines) machines.push_back(each.second);
-  rpc_client members(env, rpc_client_options(machines, raft::client_purpose, host_cluster(given.cluster, shards)));
+  rpc_client members(env,
+                     rpc_client_options(machines, replicated::client_purpose, host_cluster(given.cluster, shards)));
   for (std::uint32_t shard = 0; shard < shards; ++shard) {
-    const byte_buffer request = value_bytes(raft::operator_request{raft::backup_method, {}, shard, {}});
+    const byte_buffer request = value_bytes(replicated::operator_request{raft::backup_method, {}, shard, {}});
     raft::detail::backup_taker<real::env> taker(env, members, folder_in(backup, shard));
     (void)co_await taker.run(saturating_add(env.now(), given.timeout), raft::operator_backup_method, request.view());
   }

@@ -92,7 +92,7 @@ class store {
     service_.on(ready_method, [this](const rpc_request&, rpc_reply& out) { return answer_ready(out); });
     host_->serve_on(server_);
     host_->serve_operators(operators_, options_.operating);
-    server_.on(raft::client_purpose, operators_);
+    server_.on(replicated::client_purpose, operators_);
     channel_options to_clients;
     to_clients.cluster = name;
     to_clients.node = options_.host.id;

@@ -6,12 +6,14 @@ using namespace lockstep;
 struct guest_book {
   std::set<std::string> names;
 
-  void apply(const raft::entry& next, byte_buffer& result) {  // a command is a name; the result counts the guests
+  void apply(const replicated::entry& next, byte_buffer& result) {  // a command is a name; the result counts the guests
     names.emplace(as_text(next.payload));
     write_value(result, std::uint64_t{names.size()});
   }
-  awaitable<void> snapshot(raft::snapshot_sink& to) const { return raft::write_snapshot(to, names); }  // of a copy
-  awaitable<void> restore(raft::snapshot_source& from) {
-    names = co_await raft::read_snapshot<std::set<std::string>>(from);
+  awaitable<void> snapshot(replicated::snapshot_sink& to) const {
+    return replicated::write_snapshot(to, names);  // of a copy
+  }
+  awaitable<void> restore(replicated::snapshot_source& from) {
+    names = co_await replicated::read_snapshot<std::set<std::string>>(from);
   }
 };

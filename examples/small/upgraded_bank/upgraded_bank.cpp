@@ -13,7 +13,7 @@ struct withdraw {
 
 struct old_bank {
   std::int64_t balance = 0;
-  std::int64_t apply(const withdraw& it, const raft::context&) { return balance -= it.amount; }
+  std::int64_t apply(const withdraw& it, const replicated::context&) { return balance -= it.amount; }
 };
 
 bool is_careless = false;
@@ -21,13 +21,13 @@ bool is_careless = false;
 struct new_bank {
   static constexpr unsigned version = 1;
   std::int64_t balance = 0;
-  std::int64_t apply(const withdraw& it, const raft::context& now) {
+  std::int64_t apply(const withdraw& it, const replicated::context& now) {
     const bool charges = now.version >= 1 || is_careless;  // 1 from the same record on, on every member
     return balance -= it.amount + (charges ? 1 : 0);
   }
 };
 
-awaitable<void> spend(sim::env& env, raft::cluster cluster) {
+awaitable<void> spend(sim::env& env, replicated::cluster cluster) {
   raft::service<old_bank, withdraw>::client client(env, cluster);  // clients need no upgrade
   for (const withdraw ten{10};;) {
     (void)co_await client.apply(ten);

@@ -64,7 +64,7 @@ awaitable<void> keep_putting(raft::client& to, std::size_t client, put_count& co
   byte_buffer command;
   encode(command, raft::kv::command{raft::kv::operation::put, key, value, std::nullopt});
   while (!count.is_done()) {
-    const raft::group_answer done = co_await to.apply(command.view(), 60s);
+    const replicated::group_answer done = co_await to.apply(command.view(), 60s);
     done.throw_if_failed();
     count.add_put();
   }
@@ -132,7 +132,7 @@ struct put_allocation : testing::TestWithParam<std::size_t> {
 TEST_P(put_allocation, is_none_through_the_leader) { expect_no_allocation_through(raft::role::leader); }
 TEST_P(put_allocation, is_none_through_a_follower) { expect_no_allocation_through(raft::role::follower); }
 TEST_P(put_allocation, is_none_in_batches) {
-  raft::client_options options;
+  replicated::client_options options;
   options.cluster = "raft_replication";
   options.members = {address_of(raft::role::leader)};
   raft::client client(env, options);
