@@ -22,6 +22,14 @@ from reader import Reader, blocks, commands, environment, exit_on_sigterm  # noq
 SOURCE = Path(__file__).resolve().parents[2]
 TUTORIAL = SOURCE / "docs/tutorial.md"
 
+# The operator's exercise on a new project. Each section continues with the group that the one before has left.
+EXERCISE = [
+    ("raft-operations.md", "A group to practise on"),
+    ("raft-operations.md", "Replacing a machine"),
+    ("backups.md", "Restoring a Raft group with other members"),
+    ("raft-operations.md", "A majority is lost"),
+]
+
 # The page names both at its top: the commands to repeat, and what may differ from its outputs.
 REPEATABLE = re.compile(r"(ctl status|ctl shape|cat)\b")
 VARYING = [
@@ -103,7 +111,8 @@ def follow_pages(home: Path) -> None:
     for directory in project.glob("shop-[0-9]"):  # as the next page asks
         shutil.rmtree(directory)
     with Reader(project, environment(home, checkout / "build/release/bin")) as reader:
-        reader.follow(SOURCE / "docs/raft-operations.md")
+        for page, section in EXERCISE:
+            reader.follow(SOURCE / "docs" / page, section)
 
 
 def main() -> None:

@@ -99,10 +99,10 @@ class Reader:
         self._bash.communicate()
         self._outputs.cleanup()
 
-    def follow(self, page: Path) -> None:
-        typed = [each for language, block in blocks(page) for each in commands(language, block)]
+    def follow(self, page: Path, section: str = "") -> None:
+        typed = [each for language, block in blocks(page, section) for each in commands(language, block)]
         if not typed:
-            sys.exit(f"{page} has no commands")
+            sys.exit(f"{page} has no commands" + (f' under "{section}"' if section else ""))
         for command, shown in typed:
             self.check(command, shown)
 

@@ -1,23 +1,25 @@
-"""Reads docs/operations.md: its commands, and the log lines that it explains."""
+"""Reads the operator's pages: their commands, and the log lines that they explain."""
 
 import re
 from pathlib import Path
 
 SOURCE = Path(__file__).resolve().parents[2]
-TEXT = (SOURCE / "docs/operations.md").read_text()
+PAGES = ("operations", "backups")
+OPERATIONS = (SOURCE / "docs/operations.md").read_text()
+TEXT = "\n".join((SOURCE / f"docs/{name}.md").read_text() for name in PAGES)
 
 
 def block(name: str) -> str:
     """Returns the code block after the comment `<!-- test: NAME -->`."""
     found = re.search(rf"<!-- test: {name} -->\n```\w+\n(.*?)```", TEXT, re.S)
     if not found:
-        raise LookupError(f"docs/operations.md has no block '{name}'")
+        raise LookupError(f"none of the pages {PAGES} has a block '{name}'")
     return found[1]
 
 
 def log_lines() -> dict[str, list[str]]:
     """Returns, for each heading under "Log lines", the code spans in the first column of its table."""
-    sections = TEXT.partition("\n## Log lines\n")[2].split("\n### ")[1:]
+    sections = OPERATIONS.partition("\n## Log lines\n")[2].split("\n### ")[1:]
     return {
         section.partition("\n")[0]: re.findall(r"`([^`]+)`", "".join(re.findall(r"^\|([^|]*)\|", section, re.M)))
         for section in sections

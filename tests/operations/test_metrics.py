@@ -65,7 +65,8 @@ class Programs(Case):
             system.stop()
 
     def test_each_health_check_fails_until_the_node_can_serve(self) -> None:
-        checks = dict(re.findall(r"^\| ([\w ]+) \| `(.*?)` \|", page.TEXT.partition("## Backup")[0], re.M))
+        section = page.OPERATIONS.partition("\n## Metrics and alerts\n")[2].partition("\n## ")[0]
+        checks = dict(re.findall(r"^\| ([\w ]+) \| `(.*?)` \|", section, re.M))
         systems = {
             "CityHall": CityHall(self),
             "chat": Chat(self, "--majority-gate"),
