@@ -9,7 +9,7 @@ table="
   changes     static    $code docs template bench clients conan vcpkg debian deploy scripts .ci .clang-format .clang-tidy
   syntax      static    $code bench
   headers     static    $code docs template clients conan vcpkg debian deploy README.md CHANGELOG.md
-  tutorial    tutorial  $code template docs/tutorial.md docs/raft-operations.md docs/backups.md template/README.md
+  tutorial    tutorial  $code template docs/tutorial.md docs/machines.md docs/backups.md template/README.md
   quick       test      . *.md
   previous    test      $code
   gcc         gcc       $code clients deploy scripts
@@ -30,7 +30,7 @@ table="
   assertions  release   $code
   seeds       release   $code
   mutants     release   $code
-  debian13    release   . README.md docs/tutorial.md docs/raft-operations.md docs/backups.md template/README.md
+  debian13    release   . README.md docs/tutorial.md docs/machines.md docs/backups.md template/README.md
   package     release   . *.md
 "
 build_files='CMakeLists.txt CMakePresets.json pyproject.toml cmake dev scripts/stages.sh scripts/*.py tests/CMakeLists.txt tests/mutants'

@@ -24,10 +24,10 @@ TUTORIAL = SOURCE / "docs/tutorial.md"
 
 # The operator's exercise on a new project. Each section continues with the group that the one before has left.
 EXERCISE = [
-    ("raft-operations.md", "A group to practise on"),
-    ("raft-operations.md", "Replacing a machine"),
+    ("machines.md", "A group to practise on"),
+    ("machines.md", "Replacing a Raft member"),
     ("backups.md", "Restoring a Raft group with other members"),
-    ("raft-operations.md", "A majority is lost"),
+    ("machines.md", "A majority is lost"),
 ]
 
 # The page names both at its top: the commands to repeat, and what may differ from its outputs.

@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 SOURCE = Path(__file__).resolve().parents[2]
-PAGES = ("operations", "backups", "full-disks", "repair")
+PAGES = ("operations", "backups", "full-disks", "repair", "machines")
 OPERATIONS = (SOURCE / "docs/operations.md").read_text()
 TEXT = "\n".join((SOURCE / f"docs/{name}.md").read_text() for name in PAGES)
 
