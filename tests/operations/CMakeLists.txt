@@ -1,4 +1,4 @@
-# The tests of docs/operations.md. One of them by hand: LOCKSTEP_BIN=build/release/bin python3 test_backup.py -v
+# The tests of the operator's pages. One of them by hand: LOCKSTEP_BIN=build/release/bin python3 test_backup.py -v
 add_test(NAME operations.log_lines COMMAND python3 -B "${CMAKE_CURRENT_SOURCE_DIR}/test_log_lines.py")
 set_tests_properties(operations.log_lines PROPERTIES LABELS unit.operations)
 

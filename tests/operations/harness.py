@@ -61,7 +61,7 @@ class Case(unittest.TestCase):
         spans = [span for section in page.log_lines().values() for span in section]
         warnings = {"".join(each) for text in logs.values() for each in WARNING.findall(text)}
         unexplained = [line for line in warnings if not any(page.quotes(span, line) for span in spans)]
-        self.assertEqual(unexplained, [], "docs/operations.md does not explain these warnings")
+        self.assertEqual(unexplained, [], "no table of log lines explains these warnings")
 
     def spawn(self, name: str, *command: str) -> subprocess.Popen[bytes]:
         """Starts a program that logs to NAME.log, and prints to NAME.out."""

@@ -1,4 +1,4 @@
-"""docs/operations.md explains every warning and error that the programs log, and none that they no longer log."""
+"""The manual and the programs' guides explain every warning and error that is logged, and none that no longer is."""
 
 import os
 import re
@@ -59,7 +59,7 @@ class LogLines(unittest.TestCase):
     def test_each_text_is_on_the_page(self) -> None:
         texts = [(section, text) for section, found in all_texts().items() for text in found]
         missing = [(part, text.replace(log_calls.HOLE, "…")) for part, text in texts if not quotations(part, text)]
-        self.assertEqual(missing, [], "explain these lines in docs/operations.md")
+        self.assertEqual(missing, [], "explain these lines in the program's guide, or in docs/operations.md")
 
     def test_each_quotation_is_still_logged(self) -> None:
         texts = all_texts()

@@ -65,7 +65,7 @@ class Programs(Case):
             system.stop()
 
     def test_each_health_check_fails_until_the_node_can_serve(self) -> None:
-        section = page.OPERATIONS.partition("\n## Metrics and alerts\n")[2].partition("\n## ")[0]
+        section = page.section_of("docs/operations.md", "Metrics and alerts")
         checks = dict(re.findall(r"^\| ([\w ]+) \| `(.*?)` \|", section, re.M))
         systems = {
             "CityHall": CityHall(self),
