@@ -27,7 +27,7 @@ if(NOT LOCKSTEP_SANITIZE)  # their simulations take minutes there, and tests/sce
   lockstep_add_page_test(tickets sim.tickets "${examples}/tickets/check.sh" "${bin}/tickets" "${bin}/simulated_tickets"
                          "${PROJECT_SOURCE_DIR}/docs/simulation.md")
   lockstep_add_page_test(three_ways sim.three_ways "${examples}/three_ways/check.sh" "${bin}/three_ways"
-                         "${PROJECT_SOURCE_DIR}/docs/choosing.md")
+                         "${PROJECT_SOURCE_DIR}/docs/engines.md")
   lockstep_add_page_test(upgraded_bank sim.upgraded_bank "${examples}/upgraded_bank/check.sh" "${bin}/upgraded_bank")
 endif()
 if(TARGET ledger AND NOT LOCKSTEP_SANITIZE)
