@@ -73,6 +73,13 @@ LIMITS
 
 python3 -B tests/docs/check_guarantees.py || status=1
 
+# shellcheck disable=SC2016 # these backquotes are a page's
+sed -n 's/^| `\(lockstep[^`]*\.hpp\)` |.*/\1/p' docs/headers.md >"$shown"
+if ! sed -n 's/^| @ref \([^ ]*\) .*/\1/p' docs/main_page.dox | diff -u - "$shown"; then
+  echo "docs/main_page.dox and docs/headers.md list different headers" >&2
+  status=1
+fi
+
 # Documents say that this state machine takes less than 150 lines.
 lines=$(wc -l <examples/kit/kv/kv.hpp)
 if [ "$lines" -ge 150 ]; then
