@@ -73,12 +73,14 @@ TEST(append_log_zeros, are_written_ahead_only_while_writes_are_small) {
       const position at = process.log->append(1, as_bytes(std::string(payload_bytes, 'x')));
       run(process.io, process.log->durable(at.index));
     }
-    return std::filesystem::file_size(directory / "log/00000000000000000001.seg") - process.log->size_bytes();
+    const std::uint64_t page = process.log->writes_directly() ? direct_page_bytes : 1;
+    const std::uint64_t written = (process.log->size_bytes() + page - 1) / page * page;
+    return std::filesystem::file_size(directory / "log/00000000000000000001.seg") - written;
   };
-  EXPECT_GT(bytes_ahead_after(100, 1), direct_page_bytes);
-  EXPECT_LT(bytes_ahead_after(200'000, 8), direct_page_bytes);
-  EXPECT_LT(bytes_ahead_after(100, 1), direct_page_bytes);
-  EXPECT_GT(bytes_ahead_after(100, 60), direct_page_bytes);
+  EXPECT_GT(bytes_ahead_after(100, 1), 0U);
+  EXPECT_EQ(bytes_ahead_after(400'000, 8), 0U);
+  EXPECT_EQ(bytes_ahead_after(100, 1), 0U);
+  EXPECT_GT(bytes_ahead_after(100, 50), 0U);  // they fill the rest of a direct write's page first
   process.close();
 }
 
