@@ -1,6 +1,7 @@
 // append_log on a disk that takes direct writes. The log's other tests run on such a disk too: see
 // tests_direct_writes().
 #include "lockstep/log/append_log.hpp"
+#include "lockstep/log/cursor.hpp"
 #include "lockstep/log/scrubber.hpp"
 
 #include "process.hpp"
@@ -177,6 +178,47 @@ TEST_F(direct_writes, a_repair_waits_for_the_write_in_progress_and_the_next_writ
   ASSERT_TRUE(run_until(process.io, [&] { return scrubbing.done(); }));
   process.close();
   EXPECT_EQ(recovered(disk, options), numbered(1, 5));
+}
+
+TEST_F(direct_writes, each_piece_is_loaded_once_and_only_near_the_reader) {
+  options.hot_tail_bytes = 0;
+  log_process process(disk, options);
+  process.opened();
+  for (index_t i = 1; i <= 55; ++i) process.durable(process.append(text(100'000, i)).index);
+  auto& log = *process.log;
+  ASSERT_TRUE(log.must_load(25, 1));
+  run(process.io, log.load(25, 1));
+  EXPECT_FALSE(log.must_load(25, 1));
+  EXPECT_TRUE(log.must_load(25, 1 << 20));
+  EXPECT_TRUE(log.must_load(5, 1));
+  run(process.io, log.load(55, SIZE_MAX));
+  EXPECT_FALSE(log.must_load(55, SIZE_MAX));  // the rest is still being written
+  EXPECT_FALSE(log.must_load(56, 1));
+  process.close();
+  EXPECT_FALSE(log.must_load(5, 1));
+}
+
+TEST_F(direct_writes, a_cursor_that_waits_for_its_piece_can_be_cancelled_or_overtaken_by_a_compaction) {
+  options.hot_tail_bytes = 0;
+  options.segment_bytes = 2 << 20;
+  log_process process(disk, options);
+  process.opened();
+  for (index_t i = 1; i <= 50; ++i) process.durable(process.append(text(100'000, i)).index);
+  begin_write(process, "held");
+  auto compacting = start(process.io, process.log->compact_prefix(45));
+  basic_cursor<faulty_env> first(*process.log, 2), second(*process.log, 2);
+  auto cancelled = start(process.io, first.next(1));
+  auto overtaken = start(process.io, second.next(1));
+  poll(process.io);
+  ASSERT_FALSE(cancelled.done());
+  cancelled.cancel();
+  poll(process.io);
+  EXPECT_TRUE(cancelled.done());
+  EXPECT_EQ(first.next_index(), 2U);
+  disk.release_syncs();
+  ASSERT_TRUE(run_until(process.io, [&] { return overtaken.done() && compacting.done(); }));
+  EXPECT_EQ(overtaken.error(), errc::compacted);
+  process.close();
 }
 
 // That would take long without the page cache.

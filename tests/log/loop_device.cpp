@@ -1,6 +1,7 @@
 // Power losses and stalls of a real file system. A copy of a loop device's image has only what has reached the disk,
 // and the device stalls while the file system of its image is frozen.
 #include "lockstep/env/sleep.hpp"
+#include "lockstep/log/cursor.hpp"
 #include "lockstep/log/journal.hpp"
 
 #include "process.hpp"
@@ -172,6 +173,28 @@ TEST_P(each_way_of_writing, a_stalled_device_stops_no_timer_and_no_append) {
     const frozen device(directory.file("disk"));
     expect_only_the_log_to_wait(io, env, log);
     for (int i = 0; i < 10; ++i) log.append(1, as_bytes(std::string(1 << 20, 'x')));  // beyond the reserved space
+  });
+}
+
+TEST_P(each_way_of_writing, a_lagging_cursor_on_a_stalled_device_stops_no_timer) {
+  with_busy_log([this](asio::io_context& io, real::env& env, append_log& log) {
+    const std::string large(500'000, 'x');
+    index_t old = 0;
+    for (int i = 0; i < 30; ++i) {
+      const index_t added = log.append(1, as_bytes(large)).index;
+      run(io, log.durable(added));
+      if (i == 10) old = added;
+    }
+    cursor lagging(log, old);
+    std::optional<started<record_batch>> reading;
+    {
+      const frozen device(directory.file("disk"));
+      expect_only_the_log_to_wait(io, env, log);  // now a write is stuck, and the device's reads wait behind it
+      reading.emplace(start(io, lagging.next(1)));
+      expect_only_the_log_to_wait(io, env, log);
+    }
+    ASSERT_TRUE(run_until(io, [&] { return reading->done(); }));
+    EXPECT_EQ(lagging.next_index(), old + 1);
   });
 }
 

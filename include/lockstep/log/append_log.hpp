@@ -243,6 +243,17 @@ class basic_append_log {
     return read_checking(checks::headers, place, max_bytes, seen);
   }
 
+  /// Whether read() from record `index` on would wait for the disk, because direct writes have left those records out
+  /// of the page cache. Await load() until it would not.
+  [[nodiscard]] bool must_load(index_t index, std::size_t max_bytes) const noexcept {
+    return index <= staging_.written().index && !staging_.tail().find(index) && flusher_.is_running() &&
+           segments_.must_load(index, max_bytes);
+  }
+  /// Lets a disk thread read up to 1 MiB of those records. @throws system_error: log_failed, closed, operation_aborted.
+  awaitable<void> load(index_t index, std::size_t max_bytes) {
+    return flusher_.run_exclusive(segments_.load(index, max_bytes));
+  }
+
   /// Waits until record `index` is visible, or until truncate_suffix() or reset() removes records.
   /// @return no error, closed, log_failed or operation_aborted.
   awaitable<error_code> readable(index_t index, visibility seen);

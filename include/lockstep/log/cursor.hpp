@@ -63,6 +63,7 @@ template <environment Env>
 awaitable<record_batch> basic_cursor<Env>::next(std::size_t max_bytes) {
   co_await detail::yield_to_cancellation();
   for (;;) {
+    while (log_->must_load(place_.next, max_bytes)) co_await log_->load(place_.next, max_bytes);
     record_batch batch = try_next(max_bytes);
     if (!batch.empty()) co_return batch;
     const error_code ec = co_await log_->readable(place_.next, seen_);

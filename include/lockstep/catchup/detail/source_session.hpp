@@ -331,6 +331,10 @@ class source_session {
         if (ec) throw system_error(ec);
         continue;
       }
+      if (log_.must_load(reader_->next_index(), options_.max_batch_bytes)) {
+        co_await log_.load(reader_->next_index(), options_.max_batch_bytes);
+        continue;
+      }
       const record_batch batch = next_batch();
       if (phase_ != phase::shipping) continue;  // the follower's next record was compacted
       if (batch.empty()) {

@@ -3,8 +3,8 @@
 #pragma once
 
 #include "lockstep/async/gate.hpp"
+#include "lockstep/env/detail/disk_jobs.hpp"
 #include "lockstep/env/replace_file.hpp"
-#include "lockstep/log/detail/disk_jobs.hpp"
 #include "lockstep/log/detail/kept_tails.hpp"
 #include "lockstep/log/directory.hpp"
 #include "lockstep/log/options.hpp"

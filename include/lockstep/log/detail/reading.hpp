@@ -50,7 +50,6 @@ record_batch basic_append_log<Env>::read_segment(checks checked, read_place& pla
       number + 1 < segments_.size() ? segments_[number + 1].header.base.index : staging_.written().index;
   const auto mapped = segments_.map(number);
   if (place.reader != mapped) {
-    mapped->learn(segment.marks);
     place.offset = mapped->offset_of(place.next, segment.end);
     if (checked == checks::records && place.offset != 0) place.chain = position_at(place.next - 1)->chain;
     place.reader = mapped;

@@ -2,7 +2,7 @@
 // files alone, whether the log is open or not.
 #pragma once
 
-#include "lockstep/log/detail/disk_jobs.hpp"
+#include "lockstep/env/detail/disk_jobs.hpp"
 #include "lockstep/log/directory.hpp"
 
 #include <algorithm>

@@ -11,6 +11,8 @@
 #include <algorithm>
 #include <deque>
 #include <memory>
+#include <optional>
+#include <vector>
 
 namespace lockstep::detail {
 
@@ -37,6 +39,7 @@ class segment_set {
     std::weak_ptr<reader> mapped;          ///< alive while the segment has readers
     wall_time written = wall_time::max();  ///< the time of its last write, if this process has made that
     std::vector<record_mark> marks;        ///< of this process's writes
+    std::vector<bool> loaded;              ///< by load(), for each piece
   };
 
   /// The active file or a prepared one.
@@ -69,6 +72,13 @@ class segment_set {
   /// Maps a segment, or shares its mapping. @throws system_error
   std::shared_ptr<reader> map(std::size_t number);
   [[nodiscard]] std::string path_of(const segment_header& header) const { return directory_.path(name_of(header)); }
+
+  /// Whether a read of `max_bytes` from record `index` on needs a piece of the file that load() has not read yet.
+  [[nodiscard]] bool must_load(index_t index, std::size_t max_bytes) const noexcept {
+    return writes_directly() && missing_piece(index, max_bytes);
+  }
+  /// Lets a disk thread read the first such piece into the page cache. It leaves errors to the reader.
+  awaitable<error_code> load(index_t index, std::size_t max_bytes);
 
   // --- appending: see segment_writing.hpp
 
@@ -139,6 +149,7 @@ class segment_set {
 
   // The space that is reserved after a direct write, for the appends during it.
   static constexpr std::uint64_t direct_headroom = 2 << 20;
+  static constexpr std::uint64_t piece_bytes = 1 << 20;
 
   bytes_view encoded(const segment_header& header) {
     header_page_ = std::make_unique<header_bytes>();
@@ -151,6 +162,7 @@ class segment_set {
     if (!syncs()) return 0;
     return std::max<std::uint64_t>(options_.max_unsynced_bytes, log_format::record_bytes(options_.max_payload_bytes));
   }
+  [[nodiscard]] std::optional<std::size_t> missing_piece(index_t index, std::size_t max_bytes) const noexcept;
   [[nodiscard]] bool reserve_for_direct_write(std::uint64_t end);
   [[nodiscard]] segment_header new_header(const position& base) const;
   [[nodiscard]] bool is_in_place() const;
@@ -185,18 +197,55 @@ template <environment Env>
 auto segment_set<Env>::map(std::size_t number) -> std::shared_ptr<reader> {
   segment& wanted = segments_[number];
   std::shared_ptr<reader> mapped = wanted.mapped.lock();
-  if (mapped && mapped->bytes().size() >= wanted.end) return mapped;
-  error_code ec;
-  const bool is_active = number + 1 == segments_.size();
-  std::string name = path_of(wanted.header);
-  const file opened = env_.open(name, open_mode::read, ec);
-  typename Env::mapping bytes;
-  // The active file is mapped as far as it may grow, but read only as far as it was written.
-  if (!ec) bytes = opened.map(0, is_active ? std::max(wanted.end, options_.segment_bytes) : wanted.end, ec);
-  if (ec) throw_read_error(ec, "cannot read " + name);
-  mapped = std::make_shared<reader>(std::move(bytes), wanted.header.base, std::move(name));
-  wanted.mapped = mapped;
+  if (!mapped || mapped->bytes().size() < wanted.end) {
+    error_code ec;
+    const bool is_active = number + 1 == segments_.size();
+    std::string name = path_of(wanted.header);
+    const file opened = env_.open(name, open_mode::read, ec);
+    typename Env::mapping bytes;
+    // The active file is mapped as far as it may grow, but read only as far as it was written.
+    if (!ec) bytes = opened.map(0, is_active ? std::max(wanted.end, options_.segment_bytes) : wanted.end, ec);
+    if (ec) throw_read_error(ec, "cannot read " + name);
+    mapped = std::make_shared<reader>(std::move(bytes), wanted.header.base, std::move(name));
+    wanted.mapped = mapped;
+  }
+  mapped->learn(wanted.marks);
   return mapped;
+}
+
+// The reader walks from the mark before the previous record, whose chain it needs. The piece that is still being
+// written does not count: the next write would take it out of the cache again.
+template <environment Env>
+std::optional<std::size_t> segment_set<Env>::missing_piece(index_t index, std::size_t max_bytes) const noexcept {
+  if (index <= front().header.base.index) return std::nullopt;
+  const segment& in = segments_[find(index)];
+  const auto mark_after = [&in](index_t record) {
+    return std::partition_point(in.marks.begin(), in.marks.end(),
+                                [record](const record_mark& each) { return each.index <= record; });
+  };
+  const auto first = mark_after(index - 1);
+  const auto last = mark_after(index);
+  const std::uint64_t from = first == in.marks.begin() ? 0 : std::prev(first)->offset;
+  std::uint64_t to = &in == &back() ? in.end - in.end % piece_bytes : in.end;
+  if (last != in.marks.end()) to = std::min(to, last->offset + std::min<std::uint64_t>(max_bytes, in.end));
+  for (std::size_t piece = from / piece_bytes; piece * piece_bytes < to; ++piece) {
+    if (piece >= in.loaded.size() || !in.loaded[piece]) return piece;
+  }
+  return std::nullopt;
+}
+
+template <environment Env>
+awaitable<error_code> segment_set<Env>::load(index_t index, std::size_t max_bytes) {
+  const std::optional<std::size_t> piece = missing_piece(index, max_bytes);
+  if (!piece) co_return error_code();
+  segment& in = segments_[find(index)];
+  error_code ec;
+  const file opened = env_.open(path_of(in.header), open_mode::read, ec);
+  const std::uint64_t from = *piece * piece_bytes;
+  if (!ec) co_await read_ahead(opened, from, static_cast<std::size_t>(std::min(piece_bytes, in.end - from)));
+  in.loaded.resize(std::max(in.loaded.size(), *piece + 1));
+  in.loaded[*piece] = true;
+  co_return error_code();
 }
 
 // --- rolling over

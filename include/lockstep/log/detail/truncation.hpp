@@ -29,7 +29,6 @@ awaitable<error_code> basic_append_log<Env>::remove_after(index_t keep) {
   }
   const std::size_t number = keep == base().index ? 0 : segments_.find(keep);
   const auto mapped = segments_.map(number);
-  mapped->learn(segments_[number].marks);
   segment_header header = segments_[number].header;
   const std::uint64_t end = keep == header.base.index ? begin : mapped->offset_of(keep + 1, segments_[number].end);
   if (end == 0) throw system_error(errc::corrupt, segments_.path_of(header));

@@ -255,6 +255,8 @@ awaitable<void> node_links<Env>::ship(remote& peer, connection& via) {
       // The report has the log time for the snapshot.
       if (via.understands_notices() && peer.snapshot.prepare(peer.damaged)) co_await via.announce_group();
       if (node_.core().progress_of(peer.id)) co_await peer.snapshot.send(via.channel(), peer.damaged);
+    } else if (node_.log().must_load(plan.next, node_.options().max_batch_bytes)) {
+      co_await node_.log().load(plan.next, node_.options().max_batch_bytes);
     } else if (const std::optional<message> out = read_append(peer, plan)) {
       node_.core_for_step().sent(peer.id, peer.shipped.index, out->records.bytes().size(), plan);
       const encoded_words words = encode_message(*out);

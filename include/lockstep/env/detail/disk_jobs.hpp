@@ -15,6 +15,14 @@ awaitable<error_code> sync_then_write(File& first, std::uint64_t offset, std::sp
   co_return ec;
 }
 
+/// Writes `note` to the front of a file, without a sync.
+template <environment_file File>
+awaitable<error_code> write_aside(File& to, bytes_view note) {
+  error_code ec;
+  to.pwrite(0, {&note, 1}, ec);
+  co_return ec;
+}
+
 /// Brings a range into the page cache, so that the caller's pread() does not wait for the device.
 template <environment_file File>
 awaitable<void> read_ahead(const File& /*of*/, std::uint64_t /*offset*/, std::size_t /*bytes*/) {
