@@ -135,19 +135,22 @@ class file {
 
  private:
   struct write_and_sync;
+  struct front_write;
   enum class direct_writes : std::uint8_t { unasked, allowed, refused };
 
-  // As in log/detail/disk_jobs.hpp, but wholly on a disk thread, so that a frozen or stalled disk blocks no caller.
+  // As in env/detail/disk_jobs.hpp, but wholly on a disk thread, so that a frozen or stalled disk blocks no caller.
   friend awaitable<error_code> sync_then_write(file& first, std::uint64_t offset, std::span<const bytes_view> buffers,
                                                sync_on thread, file& second, bytes_view note, error_code& unnoted) {
     return first.write_durably(offset, buffers, thread, second.fd_.get(), note, &unnoted);
   }
+  friend awaitable<error_code> write_aside(file& to, bytes_view note) { return to.write_front(note); }
   friend awaitable<void> read_ahead(const file& of, std::uint64_t offset, std::size_t bytes) {
     return of.load(offset, bytes);
   }
 
   awaitable<error_code> write_durably(std::uint64_t offset, std::span<const bytes_view> buffers, sync_on thread,
                                       int note_fd, bytes_view note, error_code* unnoted);
+  awaitable<error_code> write_front(bytes_view note);
   awaitable<void> load(std::uint64_t offset, std::size_t bytes) const;
   // One descriptor serves both ways, so a log needs no second one.
   void bypass_cache(bool bypasses) const noexcept;

@@ -18,6 +18,7 @@
 #include "lockstep/base/endian.hpp"
 #include "lockstep/base/errors.hpp"
 #include "lockstep/base/ids.hpp"
+#include "lockstep/env/detail/disk_jobs.hpp"
 #include "lockstep/env/env.hpp"
 #include "lockstep/env/unreadable.hpp"
 
@@ -111,17 +112,38 @@ class basic_commit_file {
     const bytes_view whole(encoded);
     error_code ec;
     file_.pwrite(0, {&whole, 1}, ec);
-    if (ec && !is_disk_full(ec)) throw system_error(ec, "cannot write " + path_);
-    last_ = next;
+    accept(next, ec);
+  }
+
+  /// Like note(), but on a disk thread, so that a frozen file system blocks no other coroutine. It is for a note that
+  /// no client waits for. If note() is called meanwhile, that position stays. Not cancellable.
+  awaitable<void> note_aside(position applied, std::uint64_t log_time) {
+    using lockstep::detail::write_aside;
+    const commit_format::noted next{applied, log_time};
+    const auto encoded = commit_format::encode(next);
+    const std::uint64_t notes_before = notes_;
+    const error_code ec = co_await write_aside(file_, bytes_view(encoded));
+    if (notes_ == notes_before) {
+      accept(next, ec);
+    } else {
+      note(last_.at, last_.log_time);
+    }
   }
 
   /// Makes the noted position durable. @return the file system's error.
   awaitable<error_code> sync(sync_on thread = sync_on::disk_thread) { return file_.datasync(thread); }
 
  private:
+  void accept(const commit_format::noted& written, const error_code& ec) {
+    if (ec && !is_disk_full(ec)) throw system_error(ec, "cannot write " + path_);
+    last_ = written;
+    ++notes_;
+  }
+
   std::string path_;
   typename Env::file file_;
   commit_format::noted last_;
+  std::uint64_t notes_ = 0;
 };
 
 }  // namespace lockstep::replicated

@@ -166,6 +166,18 @@ LOCKSTEP_DECL awaitable<error_code> file::write_durably(std::uint64_t offset, st
   }
 }
 
+struct file::front_write {
+  int fd;
+  bytes_view note;
+  error_code operator()() const { return write_all(fd, 0, {&note, 1}); }
+};
+
+LOCKSTEP_DECL awaitable<error_code> file::write_front(bytes_view note) {
+  bypass_cache(false);
+  const front_write job{fd_.get(), note};
+  co_return co_await detail::run_on_disk_thread(executor_, *disk_, job);
+}
+
 LOCKSTEP_DECL bool file::allow_direct_writes() noexcept {
   if (direct_ == direct_writes::unasked) {
     if (detail::os::suits_direct_writes(fd_.get(), direct_page_bytes)) bypass_cache(true);

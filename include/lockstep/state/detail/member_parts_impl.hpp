@@ -124,7 +124,7 @@ awaitable<void> member_parts<Env>::keep_clock_file() {
     if (has_stopped_ || now.time_ns == 0 || now.last.index < last_index()) continue;
     if (!clock_file_) open_clock_file();
     try {
-      if (clock_file_) clock_file_->note(now.last, now.time_ns);
+      if (clock_file_) co_await clock_file_->note_aside(now.last, now.time_ns);
     } catch (const system_error&) {
       clock_file_.reset();
     }

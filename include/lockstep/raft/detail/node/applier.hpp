@@ -98,7 +98,8 @@ class node_applier final : state_owner {
   [[nodiscard]] index_t last_index() const override { return node_.log().last().index; }
   [[nodiscard]] bool is_awaited() const override { return node_.leads() || !reads_.empty(); }
 
-  void note_idle_time();
+  [[nodiscard]] bool must_note_idle_time() const;
+  awaitable<void> note_idle_time();
   void apply_batch(const time_slice<Env>& slice);
   void apply_members(configuration next);
   void unread(const record& next, const record_batch& in) noexcept;

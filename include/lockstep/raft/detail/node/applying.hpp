@@ -35,9 +35,10 @@ awaitable<void> node_applier<Env>::run() {
       if (spent >= node_.options().core.heartbeat_interval) thread_->note_absence(spent);
       if (thread_->spend(spent)) co_await thread_->pause(slice);
       co_await asio::post(node_.env().get_executor(), use_awaitable);  // a long backlog must not delay heartbeats
+    } else if (must_note_idle_time()) {
+      co_await note_idle_time();
     } else {
       look_while_idle();
-      note_idle_time();
       (void)co_await node_.wait_for_change(state_.idle_at());  // woken by the step that commits a record
     }
   }
@@ -53,10 +54,21 @@ void node_applier<Env>::look_while_idle() {
 
 // Without this, a restart of the whole group would set log time back to its last command.
 template <environment Env>
-void node_applier<Env>::note_idle_time() {
+bool node_applier<Env>::must_note_idle_time() const {
   constexpr std::uint64_t period_ns = 1'000'000'000;
-  if (applied().index != node_.log().last().index || !is_usable()) return;
-  if (node_.own_clock().time_ns >= node_.storage().commits().log_time() + period_ns) node_.note_commit(applied());
+  return applied().index == node_.log().last().index && is_usable() &&
+         node_.own_clock().time_ns >= node_.storage().commits().log_time() + period_ns;
+}
+
+// The next command must not wait for the disk thread, unless its record does so anyway.
+template <environment Env>
+awaitable<void> node_applier<Env>::note_idle_time() {
+  const log_options& of = node_.log().options();
+  if (of.sync == sync_policy::always && of.sync_where == sync_on::disk_thread && !of.journal) {
+    co_await node_.storage().commits().note_aside(applied(), node_.own_clock().time_ns);
+  } else {
+    node_.note_commit(applied());
+  }
 }
 
 template <environment Env>
