@@ -15,13 +15,15 @@ endif()
 
 target_link_libraries(sample_service PRIVATE lockstep::program)
 target_compile_definitions(sample_service PRIVATE SAMPLE_HAS_PROGRAM)
-add_library(slow_names MODULE slow_names.cpp)
-target_link_libraries(slow_names PRIVATE ${CMAKE_DL_LIBS})
-set_target_properties(slow_names PROPERTIES LIBRARY_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/bin")
-lockstep_part_needs(clients sample_service slow_names lock_service lockstep-ctl lockstep-log)
+foreach(preloaded IN ITEMS slow_names no_direct_writes)
+  add_library(${preloaded} MODULE ${preloaded}.cpp)
+  target_link_libraries(${preloaded} PRIVATE ${CMAKE_DL_LIBS})
+  set_target_properties(${preloaded} PROPERTIES LIBRARY_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/bin")
+endforeach()
+lockstep_part_needs(clients sample_service slow_names no_direct_writes lock_service lockstep-ctl lockstep-log)
 foreach(topic IN ITEMS values calls failover ctl identity load engines program formats interrupts processes network
-                       asyncio changes settings forwarding backup)
+                       asyncio changes settings forwarding backup disks)
   add_test(NAME clients.${topic} COMMAND "${LOCKSTEP_PYTHON}" -B "${CMAKE_CURRENT_SOURCE_DIR}/test_${topic}.py")
-  set_tests_properties(clients.${topic} PROPERTIES LABELS e2e.clients TIMEOUT 600 COST 20
+  set_tests_properties(clients.${topic} PROPERTIES LABELS e2e.clients TIMEOUT 600 COST 20 SKIP_RETURN_CODE 77
                                                    ENVIRONMENT "LOCKSTEP_BIN=${PROJECT_BINARY_DIR}/bin")
 endforeach()
