@@ -141,6 +141,9 @@ class Values(unittest.TestCase):
     def test_values_that_no_user_meant_are_refused(self) -> None:
         span, moment = numpy.timedelta64(5, "ns"), numpy.datetime64(5, "ns")
         scalars = [numpy.int64(5), numpy.uint8(5), numpy.float64("nan"), numpy.True_, span, moment, None]
+        masked = numpy.ma.array([1, 2], "u1", mask=[False, True])
+        self.assertRaisesRegex(ValueError, "must be a str", encode, "string", masked)
+        self.assertRaisesRegex(ValueError, r"it\[1\] must be of the type u8", encode, "list<u8>", masked)
         cases: dict[str, list[Any]] = {
             "string": [*scalars, numpy.arange(3), numpy.array(["a"]), numpy.array([None]), array.array("i", [1])],
             "i64": [numpy.True_, numpy.float32(1), span, numpy.array([1]), 10**5000, "1", None, Color.BLUE],

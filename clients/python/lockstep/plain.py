@@ -29,6 +29,8 @@ def scalar_of(value: Any) -> Any:
 
 def bytes_of(value: Any) -> memoryview | None:
     """A view of an array of single bytes. None for other values, even if they expose their memory."""
+    if (masks := sys.modules.get("numpy.ma")) and masks.is_masked(value):
+        return None
     try:
         view = memoryview(value)
     except (TypeError, ValueError):
