@@ -106,7 +106,7 @@ awaitable<void> run_watch(env& in, const client_flags& flags) {
   }
 }
 
-awaitable<void> print_status(env& in, const client_flags& flags, method part) {
+awaitable<void> print_status(env& in, const client_flags& flags, method part, const std::string* loss = nullptr) {
   client asked = flags.one_node(in);
   const std::string answer = co_await asked.call(part, std::string());
   const auto told = nlohmann::ordered_json::parse(answer);
@@ -116,6 +116,7 @@ awaitable<void> print_status(env& in, const client_flags& flags, method part) {
     label[0] = static_cast<char>(std::toupper(label[0]));
     if (flags.prints_json() || !each.value().empty()) shown.add(label, each.value());
   }
+  if (loss && flags.prints_json()) shown.add("Possible loss", nlohmann::ordered_json(*loss));
   shown.print(flags.format);
   if (!told.value("healthy", true)) throw exit_error(exit_code::negative, "");
 }
@@ -130,7 +131,7 @@ awaitable<void> run_promote(env& in, const client_flags& flags) {
       answer.empty() ? "the node runs an earlier version of PrkDB, which does not fetch the leader's last writes"
                      : from_bytes<promotion>(answer).loss;
   if (!loss.empty()) spdlog::warn("the promotion may have lost writes: {}", escape(loss));
-  co_await run_state(in, flags);
+  co_await print_status(in, flags, method::state, &loss);
 }
 
 void run_bench(const client_flags& flags) {

@@ -475,6 +475,8 @@ class Failovers(Test):
         first = promote(new)
         self.assertIn("may have lost writes", "".join(first))
         self.assertEqual(promote(new), first)
+        loss = json.loads(attempt(new, "promote", "-o", "json").stdout)["possible_loss"]
+        self.assertTrue(loss and loss in "".join(first), loss)
         for end in new.stop, new.kill:
             end()
             new.start()
