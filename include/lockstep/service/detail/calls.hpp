@@ -175,7 +175,8 @@ bool service_calls<Env>::must_repeat(const service_call& request, const group_an
     return true;
   }
   answer.throw_if_failed();
-  throw refused_call("a member does not know " + own_.title_of(request.is, request.bytes.view()));
+  throw refused_call("a member does not know " + own_.title_of(request.is, request.bytes.view()) +
+                     ", or refuses its value, such as one that is nested too deeply");
 }
 
 template <environment Env>
