@@ -11,9 +11,9 @@
 namespace app {
 
 namespace raft = lockstep::raft;
-namespace replicated = lockstep::replicated;  // NOLINT(misc-unused-alias-decls)
-namespace sequencer = lockstep::sequencer;    // NOLINT(misc-unused-alias-decls)
-namespace shipping = lockstep::shipping;      // NOLINT(misc-unused-alias-decls)
+namespace replicated = lockstep::replicated;
+namespace sequencer = lockstep::sequencer;  // NOLINT(misc-unused-alias-decls)
+namespace shipping = lockstep::shipping;    // NOLINT(misc-unused-alias-decls)
 
 struct add {
   std::string name;
@@ -27,9 +27,10 @@ struct counters {
   std::map<std::string, std::uint64_t> all;  // also the snapshot
 
   // Runs once on every member, in log order. It must depend only on the state, the request and the context.
-  std::uint64_t apply(const add& wanted, const raft::context&) {
+  std::uint64_t apply(const add& wanted, const replicated::context&) {
     std::uint64_t& count = all[wanted.name];
-    if (wanted.amount > std::numeric_limits<std::uint64_t>::max() - count) throw raft::rejected("it would overflow");
+    if (wanted.amount > std::numeric_limits<std::uint64_t>::max() - count)
+      throw replicated::rejected("it would overflow");
     return count += wanted.amount;
   }
 

@@ -23,7 +23,7 @@ awaitable<void> sell(real::env& env, const replicated::cluster& cluster, const p
   try {
     const std::uint64_t left = co_await client.apply(wanted, 30s);
     std::cout << "sold, " << left << " left\n";
-  } catch (const raft::rejected& refusal) {
+  } catch (const replicated::rejected& refusal) {
     std::cout << "refused: " << refusal.what() << '\n';
   }
   co_await client.close();

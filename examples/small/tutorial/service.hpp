@@ -11,9 +11,9 @@
 namespace app {
 
 namespace raft = lockstep::raft;
-namespace replicated = lockstep::replicated;  // NOLINT(misc-unused-alias-decls)
-namespace sequencer = lockstep::sequencer;    // NOLINT(misc-unused-alias-decls)
-namespace shipping = lockstep::shipping;      // NOLINT(misc-unused-alias-decls)
+namespace replicated = lockstep::replicated;
+namespace sequencer = lockstep::sequencer;  // NOLINT(misc-unused-alias-decls)
+namespace shipping = lockstep::shipping;    // NOLINT(misc-unused-alias-decls)
 
 struct add {
   std::string name;
@@ -38,17 +38,18 @@ struct counters {
   std::map<std::string, std::uint64_t> all;  // also the snapshot
 
   // Runs once on every member, in log order. It must depend only on the state, the request and the context.
-  std::uint64_t apply(const add& wanted, const raft::context&) {
+  std::uint64_t apply(const add& wanted, const replicated::context&) {
     std::uint64_t& count = all[wanted.name];
-    if (wanted.amount > std::numeric_limits<std::uint64_t>::max() - count) throw raft::rejected("it would overflow");
+    if (wanted.amount > std::numeric_limits<std::uint64_t>::max() - count)
+      throw replicated::rejected("it would overflow");
     return count += wanted.amount;
   }
 
   // Returns how many are left.
-  std::uint64_t apply(const sell& wanted, const raft::context& now, raft::publisher<change>& changes) {
-    if (now.version >= 1 && wanted.amount > 3) throw raft::rejected("at most 3 for each sale");
+  std::uint64_t apply(const sell& wanted, const replicated::context& now, replicated::publisher<change>& changes) {
+    if (now.version >= 1 && wanted.amount > 3) throw replicated::rejected("at most 3 for each sale");
     const std::uint64_t stock = read(get{wanted.name});
-    if (stock < wanted.amount) throw raft::rejected("only " + std::to_string(stock) + " in stock");
+    if (stock < wanted.amount) throw replicated::rejected("only " + std::to_string(stock) + " in stock");
     all[wanted.name] = stock - wanted.amount;
     changes.publish({wanted.amount, stock - wanted.amount}, wanted.name);
     return stock - wanted.amount;

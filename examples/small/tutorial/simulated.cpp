@@ -30,8 +30,8 @@ awaitable<std::uint64_t> check_out(sim::env& env, app::service::client<sim::env>
   for (;;) {
     try {
       co_return co_await client.apply(wanted, 1s);
-    } catch (const raft::call_error& error) {
-      if (error.effect() != raft::call_effect::not_applied) throw;
+    } catch (const replicated::call_error& error) {
+      if (error.effect() != replicated::call_effect::not_applied) throw;
       env.note(std::string("tries again after: ") + error.what());
     }
     co_await sleep_for(env, 100ms);
