@@ -16,9 +16,9 @@
 #include <sys/ioctl.h>
 #include <sys/mount.h>
 
+#include <cstdio>
 #include <cstdlib>
 #include <fstream>
-#include <future>
 #include <iterator>
 #include <thread>
 
@@ -33,7 +33,7 @@ class loop_device : public testing::Test {
     bool is_mounted = false;
     std::thread([&] {
       is_mounted = ::unshare(CLONE_NEWNS) == 0 && ::mount("none", "/", nullptr, MS_REC | MS_PRIVATE, nullptr) == 0 &&
-                   sh("mkfs.ext4 -b 4096 image 200M && mkdir disk after && mount -o loop image disk");
+                   sh("command -v fsfreeze && mkfs.ext4 -b 4096 image 200M && mkdir disk after && mount -o loop image disk");
       if (!is_mounted) return;
       asio::io_context io;
       real::env env(io.get_executor());
@@ -103,23 +103,21 @@ TEST_F(loop_device, damage_to_the_last_record_of_a_journal_is_corruption_soon_af
   });
 }
 
-/// Freezes a file system. A thread thaws it after a while, so that a test which blocks fails instead of hanging.
+/// Freezes a file system. Another process thaws it, also if this one crashes, or blocks for 15 s. A thread could not:
+/// the blocked call may hold the lock of the address space, and then even `ps` hangs.
 class frozen {
  public:
   explicit frozen(const std::string& mounted_at) : root_(::open(mounted_at.c_str(), O_RDONLY | O_CLOEXEC)) {
-    EXPECT_EQ(::ioctl(root_.get(), _IOWR('X', 119, int), 0), 0);  // FIFREEZE
-    thawing_ = std::jthread([this, asked = thaw_.get_future()] {
-      EXPECT_EQ(asked.wait_for(patience), std::future_status::ready) << "the test's thread is blocked";
-      EXPECT_EQ(::ioctl(root_.get(), _IOWR('X', 120, int), 0), 0);  // FITHAW
-    });
+    const std::string thaw = "timeout --foreground 15 cat; waited=$?; fsfreeze --unfreeze " + mounted_at;
+    thawing_ = ::popen((thaw + " && exit $waited").c_str(), "we");
+    EXPECT_TRUE(thawing_ && ::ioctl(root_.get(), _IOWR('X', 119, int), 0) == 0);  // FIFREEZE
   }
   frozen(const frozen&) = delete;
-  ~frozen() { thaw_.set_value(); }
+  ~frozen() { EXPECT_TRUE(thawing_ && ::pclose(thawing_) == 0) << "the test's thread was blocked"; }
 
  private:
   real::detail::descriptor root_;
-  std::promise<void> thaw_;
-  std::jthread thawing_;
+  std::FILE* thawing_ = nullptr;
 };
 
 /// A log with four busy writers on inner/, whose image is on disk/. The parameter: it writes directly.
@@ -130,8 +128,8 @@ class each_way_of_writing : public loop_device, public testing::WithParamInterfa
     if (GetParam() && lockstep::detail::os::is_portable) GTEST_SKIP() << "only Linux writes directly";
     on_mounted_disk([&](asio::io_context& io, real::env& env) {
       const std::string block_bytes = GetParam() ? "4096" : "1024";
-      ASSERT_TRUE(
-          sh("mkfs.ext4 -b " + block_bytes + " disk/image 120M && mkdir inner && mount -o loop disk/image inner"));
+      ASSERT_TRUE(sh("mkfs.ext4 -b " + block_bytes + " disk/image 120M && mkdir inner"));
+      ASSERT_TRUE(sh("mount -o loop,noatime disk/image inner"));
       const auto log = run(io, append_log::open_or_throw(env, directory.file("inner/log")));
       EXPECT_EQ(log->writes_directly(), GetParam());
       std::vector<started<void>> writers;
