@@ -194,7 +194,7 @@ TEST_F(direct_writes, each_piece_is_loaded_once_and_only_near_the_reader) {
   run(process.io, log.load(55, SIZE_MAX));
   EXPECT_FALSE(log.must_load(55, SIZE_MAX));  // the rest is still being written
   EXPECT_FALSE(log.must_load(56, 1));
-  process.close();
+  run(process.io, log.close());
   EXPECT_FALSE(log.must_load(5, 1));
 }
 

@@ -32,8 +32,9 @@ class loop_device : public testing::Test {
   void on_mounted_disk(Body body) {
     bool is_mounted = false;
     std::thread([&] {
-      is_mounted = ::unshare(CLONE_NEWNS) == 0 && ::mount("none", "/", nullptr, MS_REC | MS_PRIVATE, nullptr) == 0 &&
-                   sh("command -v fsfreeze && mkfs.ext4 -b 4096 image 200M && mkdir disk after && mount -o loop image disk");
+      is_mounted =
+          ::unshare(CLONE_NEWNS) == 0 && ::mount("none", "/", nullptr, MS_REC | MS_PRIVATE, nullptr) == 0 &&
+          sh("command -v fsfreeze && mkfs.ext4 -b 4096 image 200M && mkdir disk after && mount -o loop image disk");
       if (!is_mounted) return;
       asio::io_context io;
       real::env env(io.get_executor());
