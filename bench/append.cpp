@@ -5,6 +5,8 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
+#include <cstring>
 #include <filesystem>
 #include <memory>
 #include <string>
@@ -104,19 +106,20 @@ std::size_t timed_rounds(std::size_t waiters) {
   return std::min(most, timed_bytes / log_format::record_bytes(durable_payload) / waiters);
 }
 
-// Each round encodes a record for each waiter, and makes one write and one fdatasync, on a file of zeros.
-measurement durable_limit(std::size_t waiters) {
+std::string file_of_zeros() {
   constexpr std::size_t file_bytes = std::size_t{128} << 20;
-  const std::string path = fixture("zeros", [](const std::string& unfinished) {
+  return fixture("zeros", [](const std::string& unfinished) {
     const descriptor made(unfinished, O_WRONLY | O_CREAT | O_TRUNC);
     const std::vector<char> zeros(std::size_t{1} << 20);
     for (std::size_t at = 0; at < file_bytes; at += zeros.size()) write_all(made.get(), zeros.data(), zeros.size());
     if (::fsync(made.get()) != 0) throw_errno("fsync");
   });
-  const descriptor file(path, O_WRONLY);
-  payloads source(durable_payload);
+}
+
+template <class Write>
+measurement time_syncs(const descriptor& file, std::size_t waiters, Write write) {
   const auto round = [&] {
-    write_records(file.get(), source, durable_payload, waiters);
+    write();
     if (::fdatasync(file.get()) != 0) throw_errno("fdatasync");
   };
   const std::size_t rounds = timed_rounds(waiters);
@@ -124,6 +127,33 @@ measurement durable_limit(std::size_t waiters) {
   const stopwatch watch;
   for (std::size_t i = 0; i < rounds; ++i) round();
   return {watch.seconds(), rounds * waiters, 0};
+}
+
+// Each round encodes a record for each waiter, and makes one write and one fdatasync, on a file of zeros.
+measurement durable_limit(std::size_t waiters) {
+  const descriptor file(file_of_zeros(), O_WRONLY);
+  payloads source(durable_payload);
+  return time_syncs(file, waiters, [&] { write_records(file.get(), source, durable_payload, waiters); });
+}
+
+// The same in whole pages, with O_DIRECT.
+measurement direct_limit(std::size_t waiters) {
+  constexpr std::size_t page = direct_page_bytes;
+  alignas(page) static std::array<std::byte, 128 << 10> pages;
+  const descriptor file(file_of_zeros(), O_WRONLY | O_DIRECT);
+  payloads source(durable_payload);
+  std::size_t offset = 0, used = 0;
+  position last;
+  return time_syncs(file, waiters, [&] {
+    for (std::size_t i = 0; i < waiters; ++i, used += log_format::record_bytes(durable_payload))
+      last = encode_record(pages.data() + used, last, source.next());
+    const std::size_t bytes = (used + page - 1) / page * page;
+    if (::pwrite(file.get(), pages.data(), bytes, static_cast<off_t>(offset)) < 0) throw_errno("pwrite");
+    const std::size_t full = used - used % page;
+    used -= full;
+    offset += full;
+    std::memmove(pages.data(), pages.data() + full, used);
+  });
 }
 
 awaitable<void> append_durably(append_log& log, bytes_view payload, std::size_t times) {
@@ -177,6 +207,7 @@ const bool registered = [] {
     const auto add_pair = [&](const std::string& variant, sync_on where, segment_state state) {
       const std::string what = "durable/" + std::to_string(waiters) + "/" + variant;
       add(what + "/limit", 1, limit);
+      add(what + "/direct", 1, [waiters] { return direct_limit(waiters); });
       add(what + "/lockstep", 1, [=] { return durable_append(waiters, where, state); });
     };
     add_pair("inline", sync_on::caller, segment_state::recycled);

@@ -27,7 +27,7 @@ import run
 from live_files import compare as live
 from live_files import synchronizers
 from peers.contests import HEADLINE_SECONDS, LATENCY_SECONDS, Load, Measured, RaftNodes, Setting, output_of
-from peers.device_writes import count_device_writes
+from peers.device_writes import RECYCLING_PUTS, count_device_writes
 from peers.instructions import count_instructions
 from peers.workloads import WORKLOADS, LoadedEtcd, LoadedStore, rate_under
 from prkdb import compare as databases
@@ -75,7 +75,7 @@ def numbers(pattern: str, text: str) -> list[float]:
 def limits(now: Round) -> Samples:
     pairs = {pair.name: pair for pair in run.find_pairs(str(now.programs), "")[0]}
     with tempfile.TemporaryDirectory() as scratch:
-        for name in rows.LIMITS:
+        for name in *rows.LIMITS, *rows.UNCACHED:
             for label, side in now.in_turns(pairs[name].sides.items()):
                 measured = side.measure(scratch)
                 if measured is None:
@@ -135,6 +135,7 @@ def workloads(now: Round) -> Samples:
 def device_writes(now: Round) -> Samples:
     counted = count_device_writes(now.lasting(HEADLINE_SECONDS))
     yield from (("device/amplification", counted.amplification), ("device/per_second", counted.per_second))
+    yield "device/recycled", count_device_writes(now.lasting(HEADLINE_SECONDS), RECYCLING_PUTS).amplification
 
 
 def distant(now: Round) -> Samples:

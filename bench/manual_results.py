@@ -97,6 +97,10 @@ LIMITS = {  # the pairs of run.py, with their unit
     "ship/follower_log/1KiB": "B/s",
     "ship/raft_member/1KiB": "B/s",
 }
+UNCACHED = {  # further pairs, whose limit reads from the page cache
+    "uncached/restart/1KiB": "a restart scans its last segment",
+    "uncached/follower/1KiB": "a leader reads records for a follower",
+}
 IN_FLIGHT = [1, 64, 1024]
 FIXED_RATES = [1000, 4000, 16_000, 64_000]
 PERCENTILES = {"p50": "p50", "p99": "p99", "p999": "p99.9"}

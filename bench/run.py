@@ -34,7 +34,7 @@ PARTS = {  # each has a program of its own, and these rows by default
     "ship": r"ship/(live|memory|sealed|follower_log|raft_member)/1KiB",
 }
 PERCENTILES = ("p50_us", "p99_us")
-SIDES = ("limit", "peer", "lockstep")
+SIDES = ("limit", "peer", "lockstep", "direct")  # only manual.py measures the last, a limit with O_DIRECT
 # For these pairs, one run of a separate program measures both sides. An entry has the program and its arguments, and
 # how to get the rates from the printed row.
 RAFT = ["lockstep_bench_raft", "--bytes=256", "--rounds=1", "--output=json"]

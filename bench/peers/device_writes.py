@@ -9,6 +9,7 @@ from contests import VALUE_BYTES, Load, RaftNodes, Setting
 
 RATE = 20_000
 SECTOR_BYTES = 512
+RECYCLING_PUTS = 800_000  # fill four segments, after which a log reuses its files
 
 
 @dataclass
@@ -30,10 +31,12 @@ def requests_and_bytes() -> tuple[int, int]:
     return int(fields[4]), int(fields[6]) * SECTOR_BYTES
 
 
-def count_device_writes(of: Setting) -> DeviceWrites:
+def count_device_writes(of: Setting, earlier_puts: float = 0) -> DeviceWrites:
     keys = 1000  # few, since the load also writes and removes each of them once
     with of.running(RaftNodes) as group:
         group.await_leader()
+        while earlier_puts > 0:
+            earlier_puts -= group.measure(Load(1024), keys, 1)["rate"]
         before = requests_and_bytes()
         rate = group.measure(Load(1024, RATE), keys, of.seconds)["rate"]
         puts = rate * of.seconds + keys
