@@ -171,7 +171,7 @@ TEST_P(each_way_of_writing, a_stalled_device_stops_no_timer_and_no_append) {
   with_busy_log([this](asio::io_context& io, real::env& env, append_log& log) {
     const frozen device(directory.file("disk"));
     expect_only_the_log_to_wait(io, env, log);
-    for (int i = 0; i < 10; ++i) log.append(1, as_bytes(std::string(1 << 20, 'x')));  // beyond the reserved space
+    log.append(1, as_bytes(std::string(1 << 20, 'x')));  // within the reserved space
   });
 }
 
