@@ -182,6 +182,7 @@ TEST(catchup_from_files, a_segment_is_not_recycled_before_the_follower_has_ackno
   subscription.max_frame_bytes = 1 << 20;
   run(io, lockstep::detail::send_catchup(receiving, catchup::message::subscribe, subscription));
   ASSERT_TRUE(run_until(io, [&] { return source.followers().front().subscribed; }));
+  ASSERT_TRUE(run_until(io, [&] { return !log->must_load(1, 256 << 10); }));  // the source sends only then
   poll(io);
   run(io, log->compact_prefix(log->first_index() + 200));
   fill_segments(5);

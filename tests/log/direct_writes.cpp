@@ -198,26 +198,18 @@ TEST_F(direct_writes, each_piece_is_loaded_once_and_only_near_the_reader) {
   EXPECT_FALSE(log.must_load(5, 1));
 }
 
-TEST_F(direct_writes, a_cursor_that_waits_for_its_piece_can_be_cancelled_or_overtaken_by_a_compaction) {
+// Otherwise a follower would get one piece for each write of a slow disk, and fall further behind.
+TEST_F(direct_writes, a_lagging_cursor_does_not_wait_for_a_write) {
   options.hot_tail_bytes = 0;
-  options.segment_bytes = 2 << 20;
   log_process process(disk, options);
   process.opened();
   for (index_t i = 1; i <= 50; ++i) process.durable(process.append(text(100'000, i)).index);
   begin_write(process, "held");
-  auto compacting = start(process.io, process.log->compact_prefix(45));
-  basic_cursor<faulty_env> first(*process.log, 2), second(*process.log, 2);
-  auto cancelled = start(process.io, first.next(1));
-  auto overtaken = start(process.io, second.next(1));
-  poll(process.io);
-  ASSERT_FALSE(cancelled.done());
-  cancelled.cancel();
-  poll(process.io);
-  EXPECT_TRUE(cancelled.done());
-  EXPECT_EQ(first.next_index(), 2U);
+  ASSERT_TRUE(process.log->must_load(2, 1));
+  basic_cursor<faulty_env> lagging(*process.log, 2);
+  EXPECT_TRUE(payloads(run(process.io, lagging.next(1))) == strings{text(100'000, 2)});
+  EXPECT_FALSE(process.log->must_load(2, 1));
   disk.release_syncs();
-  ASSERT_TRUE(run_until(process.io, [&] { return overtaken.done() && compacting.done(); }));
-  EXPECT_EQ(overtaken.error(), errc::compacted);
   process.close();
 }
 

@@ -190,7 +190,11 @@ TEST_P(each_way_of_writing, a_lagging_cursor_on_a_stalled_device_stops_no_timer)
       const frozen device(directory.file("disk"));
       expect_only_the_log_to_wait(io, env, log);  // now a write is stuck, and the device's reads wait behind it
       reading.emplace(start(io, lagging.next(1)));
+      cursor impatient(log, old);
+      auto cancelled = start(io, impatient.next(1));
       expect_only_the_log_to_wait(io, env, log);
+      cancelled.cancel();
+      EXPECT_TRUE(run_until(io, [&] { return cancelled.done(); }));
     }
     ASSERT_TRUE(run_until(io, [&] { return reading->done(); }));
     EXPECT_EQ(lagging.next_index(), old + 1);

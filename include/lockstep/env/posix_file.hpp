@@ -28,6 +28,8 @@ static_assert(sizeof(off_t) == 8, "compile everything with -D_FILE_OFFSET_BITS=6
 
 namespace lockstep::real {
 
+class env;
+
 namespace detail {
 
 inline error_code last_error() noexcept { return os_error(errno); }
@@ -134,6 +136,7 @@ class file {
   [[nodiscard]] std::optional<std::uint64_t> free_space() const noexcept;
 
  private:
+  friend class env;
   struct write_and_sync;
   struct front_write;
   enum class direct_writes : std::uint8_t { unasked, allowed, refused };
@@ -159,6 +162,7 @@ class file {
   detail::descriptor fd_;
   asio::any_io_executor executor_;
   disk_threads* disk_ = nullptr;
+  disk_threads* reader_ = nullptr;  // for load()
   direct_writes direct_ = direct_writes::unasked;
   mutable bool bypasses_cache_ = false;
 };

@@ -99,7 +99,9 @@ class env {
 
   /// Opens or creates a file, as `mode` says. A new name is durable only after sync_directory().
   file open(const std::string& path, open_mode mode, error_code& ec) {
-    return file::open(path, mode, executor_, disk_, ec);
+    file opened = file::open(path, mode, executor_, disk_, ec);
+    opened.reader_ = &reader_;
+    return opened;
   }
 
   /// Replaces `new_path` atomically if it exists. The space of a large replaced file is freed later, in the background.
@@ -140,6 +142,7 @@ class env {
   mutable std::atomic<const void*> checked_thread_ = nullptr;  // its thread_mark; `this`: no check is left to make
   mutable std::atomic<unsigned> thread_checks_ = 0;
   disk_threads disk_;
+  disk_threads reader_{1};  // reads of old records and syncs must not wait for each other
   name_lookups names_;
   detail::space_reclaimer reclaimer_;
   std::uint64_t random_state_;

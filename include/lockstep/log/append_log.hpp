@@ -251,7 +251,7 @@ class basic_append_log {
   }
   /// Lets a disk thread read up to 1 MiB of those records. @throws system_error: log_failed, closed, operation_aborted.
   awaitable<void> load(index_t index, std::size_t max_bytes) {
-    return flusher_.run_exclusive(segments_.load(index, max_bytes));
+    return flusher_.run_beside(segments_.load(index, max_bytes));
   }
 
   /// Waits until record `index` is visible, or until truncate_suffix() or reset() removes records.

@@ -102,7 +102,7 @@ LOCKSTEP_DECL file file::open(const std::string& path, open_mode mode, const asi
   ec = result.is_open() ? error_code() : detail::last_error();
   if (!ec && mode != open_mode::read && mode != open_mode::read_write) detail::os::overwrite_in_place(result.fd_.get());
   result.executor_ = executor;
-  result.disk_ = &disk;
+  result.disk_ = result.reader_ = &disk;
   return result;
 }
 
@@ -194,7 +194,7 @@ LOCKSTEP_DECL void file::bypass_cache(bool bypasses) const noexcept {
 LOCKSTEP_DECL awaitable<void> file::load(std::uint64_t offset, std::size_t bytes) const {
   std::vector<std::byte> unused(bytes);
   const detail::range_read job{fd_.get(), offset, unused};
-  (void)co_await detail::run_on_disk_thread(executor_, *disk_, job);
+  (void)co_await detail::run_on_disk_thread(executor_, *reader_, job);
 }
 
 LOCKSTEP_DECL void file::allocate(std::uint64_t offset, std::uint64_t length, error_code& ec) {

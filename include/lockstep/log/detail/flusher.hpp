@@ -13,6 +13,7 @@
 #include <deque>
 #include <exception>
 #include <memory>
+#include <optional>
 
 namespace lockstep::detail {
 
@@ -75,7 +76,9 @@ class log_flusher {
 
   /// Runs `change` as a task of the log, when no other task changes files. If `change` returns an error, the log fails
   /// and the error is thrown. If it throws, the log continues. A cancelled caller stops waiting, but `change` goes on.
-  awaitable<void> run_exclusive(awaitable<error_code> change);
+  awaitable<void> run_exclusive(awaitable<error_code> change) { return run_task(std::move(change), access::exclusive); }
+  /// The same for a read, which waits for no other task.
+  awaitable<void> run_beside(awaitable<error_code> read) { return run_task(std::move(read), access::shared); }
 
   /// Waits until the caller may repair a segment, which it must do before it suspends again. A write through the page
   /// cache could undo a direct write in progress.
@@ -116,6 +119,8 @@ class log_flusher {
   static constexpr std::size_t max_full_segments = 8;
 
   using task_result = std::optional<std::exception_ptr>;  // set when the task has ended
+  enum class access { exclusive, shared };
+  awaitable<void> run_task(awaitable<error_code> change, access to_files);
 
   // Tasks, joined by close().
   awaitable<void> run();
@@ -123,7 +128,7 @@ class log_flusher {
   awaitable<void> sync_full_segments();
   awaitable<void> sync_watermark_after_writes();
   awaitable<void> check_periodically();
-  awaitable<void> run_change(awaitable<error_code> change, std::shared_ptr<task_result> result);
+  awaitable<void> run_change(awaitable<error_code> change, access to_files, std::shared_ptr<task_result> result);
   awaitable<void> final_flush();
 
   // The caller holds files_.
@@ -368,11 +373,11 @@ awaitable<error_code> log_flusher<Env>::flush_and_sync() {
 // --- other changes of files
 
 template <environment Env>
-awaitable<void> log_flusher<Env>::run_exclusive(awaitable<error_code> change) {
+awaitable<void> log_flusher<Env>::run_task(awaitable<error_code> change, access to_files) {
   throw_unless_running();
   const gate::holder inside(waiters_.inside);
   const auto result = std::make_shared<task_result>();
-  tasks_.spawn(run_change(std::move(change), result));
+  tasks_.spawn(run_change(std::move(change), to_files, result));
   const auto has_ended = [&result] { return result->has_value(); };
   const error_code ec = co_await task_ended_.wait_until(has_ended);
   if (ec) throw system_error(ec);
@@ -380,10 +385,14 @@ awaitable<void> log_flusher<Env>::run_exclusive(awaitable<error_code> change) {
 }
 
 template <environment Env>
-awaitable<void> log_flusher<Env>::run_change(awaitable<error_code> change, std::shared_ptr<task_result> result) {
+awaitable<void> log_flusher<Env>::run_change(awaitable<error_code> change, access to_files,
+                                             std::shared_ptr<task_result> result) {
   try {
-    co_await files_.join();
-    const gate::holder exclusive(files_);
+    std::optional<gate::holder> exclusive;
+    if (to_files == access::exclusive) {
+      co_await files_.join();
+      exclusive.emplace(files_);
+    }
     const error_code ec = co_await std::move(change);
     if (ec) fail_and_throw(ec);
     result->emplace();

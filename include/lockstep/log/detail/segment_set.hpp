@@ -1,7 +1,8 @@
 // segment_set: the segment files of a log, oldest first. The last one is active: the flusher writes to it. Records that
 // are staged beyond it have a prepared file, which has its disk space but not yet its header and its name.
 //
-// Only one of the coroutines here may run at a time (log_flusher::run_exclusive). They return the file system's error.
+// Except for load(), only one of the coroutines here may run at a time (log_flusher::run_exclusive). They return the
+// file system's error.
 #pragma once
 
 #include "lockstep/log/detail/direct_pages.hpp"
@@ -238,13 +239,15 @@ template <environment Env>
 awaitable<error_code> segment_set<Env>::load(index_t index, std::size_t max_bytes) {
   const std::optional<std::size_t> piece = missing_piece(index, max_bytes);
   if (!piece) co_return error_code();
-  segment& in = segments_[find(index)];
-  error_code ec;
-  const file opened = env_.open(path_of(in.header), open_mode::read, ec);
   const std::uint64_t from = *piece * piece_bytes;
-  if (!ec) co_await read_ahead(opened, from, static_cast<std::size_t>(std::min(piece_bytes, in.end - from)));
-  in.loaded.resize(std::max(in.loaded.size(), *piece + 1));
-  in.loaded[*piece] = true;
+  const auto bytes = static_cast<std::size_t>(std::min(piece_bytes, segments_[find(index)].end - from));
+  error_code ec;
+  const file opened = env_.open(path_of(segments_[find(index)].header), open_mode::read, ec);
+  if (!ec) co_await read_ahead(opened, from, bytes);
+  if (index <= front().header.base.index) co_return error_code();  // compacted meanwhile
+  std::vector<bool>& loaded = segments_[find(index)].loaded;
+  loaded.resize(std::max(loaded.size(), *piece + 1));
+  loaded[*piece] = true;
   co_return error_code();
 }
 
