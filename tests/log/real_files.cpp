@@ -78,7 +78,7 @@ TEST(append_log_zeros, are_written_ahead_only_while_writes_are_small) {
     return std::filesystem::file_size(directory / "log/00000000000000000001.seg") - written;
   };
   EXPECT_GT(bytes_ahead_after(100, 1), 0U);
-  EXPECT_EQ(bytes_ahead_after(400'000, 8), 0U);
+  EXPECT_EQ(bytes_ahead_after(200'000, 8), 0U);
   EXPECT_EQ(bytes_ahead_after(100, 1), 0U);
   EXPECT_GT(bytes_ahead_after(100, 50), 0U);  // they fill the rest of a direct write's page first
   process.close();

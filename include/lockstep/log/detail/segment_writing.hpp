@@ -97,12 +97,10 @@ auto segment_set<Env>::begin_write(std::uint64_t from, std::uint64_t to, std::ve
   }
 
   // A datasync costs 50 % more if the file grows. So a small write extends the file for the writes that follow it.
-  // Among large writes it does not: the zeros would double what a busy disk has to write. Direct zeros cost less.
+  // Among large writes it does not: the zeros would double what a busy disk has to write.
   constexpr std::uint64_t busy_write_bytes = 32 << 10;
-  const std::uint64_t factor = is_writing_directly_ ? 4 : 1;
   usual_write_bytes_ = (7 * usual_write_bytes_ + (to - from)) / 8;
-  const bool is_small =
-      (to - from) * 16 / factor <= options_.prewrite_bytes && usual_write_bytes_ <= factor * busy_write_bytes;
+  const bool is_small = (to - from) * 16 <= options_.prewrite_bytes && usual_write_bytes_ <= busy_write_bytes;
   if (!syncs() || uses_journal() || to <= active_.size || !is_small || !prepared_.empty()) return write;
   std::uint64_t zeros_end = std::min(to + options_.prewrite_bytes, active_.reserved);
   if (is_writing_directly_) zeros_end = direct_pages::round_down(zeros_end);
