@@ -133,9 +133,9 @@ def workloads(now: Round) -> Samples:
 
 
 def device_writes(now: Round) -> Samples:
-    counted = count_device_writes(now.lasting(HEADLINE_SECONDS))
-    yield from (("device/amplification", counted.amplification), ("device/per_second", counted.per_second))
-    yield "device/recycled", count_device_writes(now.lasting(HEADLINE_SECONDS), RECYCLING_PUTS).amplification
+    for name, earlier_puts in ("growing", 0), ("recycled", RECYCLING_PUTS):
+        counted = count_device_writes(now.lasting(HEADLINE_SECONDS), earlier_puts)
+        yield from ((f"device/{name}/bytes", counted.amplification), (f"device/{name}/requests", counted.per_second))
 
 
 def distant(now: Round) -> Samples:
@@ -257,7 +257,7 @@ SECTIONS = {
     "workloads": Section(workloads, "lockstep_bench_store", "peers etcd openssl"),
     "device-writes": Section(device_writes, "raft_node raft_ctl"),
     "distant": Section(distant, "raft_node raft_ctl", "peers etcd"),
-    "raft": Section(partial(group_rates, "raft", rows.RAFT_CLIENTS, ["--bytes=256"]), "lockstep_bench_raft"),
+    "raft": Section(partial(group_rates, "raft", rows.IN_FLIGHT, ["--bytes=256"]), "lockstep_bench_raft"),
     "sequencer": Section(partial(group_rates, "sequencer", rows.SEQUENCER_CLIENTS, []), "lockstep_bench_sequencer"),
     "failover": Section(failover, "raft_node raft_ctl lockstep_bench_sequencer"),
     "live-files": Section(live_files, "live_node", "syncthing lsyncd rsync"),

@@ -87,9 +87,8 @@ def against_limit(of: Results, name: str) -> Ratio:
 def peers(of: Results) -> str:
     lines = []
     for name, cells in PEERS.items():
-        rates = [number(of.median(f"peers/{name}/{side}")) for side in ("lockstep", "peer")]
-        lines.append([*cells, *rates, times(against_peer(of, name))])
-    return table("lockstep | other system | load | lockstep, a second | other, a second | ratio", lines)
+        lines.append([*cells, number(of.median(f"peers/{name}/peer")), times(against_peer(of, name))])
+    return table("lockstep | other system | load | other, a second | ratio", lines)
 
 
 def headline(of: Results) -> str:
@@ -111,7 +110,7 @@ def as_cell(system: str) -> str:
 def remote(of: Results) -> str:
     lines = [
         [as_cell(name), *(number(of.median(f"remote/{name}/{each}")) for each in rows.IN_FLIGHT)]
-        for name in ("raft_node", "empty service", "Aeron Cluster", "etcd", "Raft block", "dragonboat")
+        for name in ("raft_node", "empty service", "Aeron Cluster", "etcd", "dragonboat")
     ]
     for ours, theirs in REMOTE_PEERS:
         ratios = (times(against_remote(of, ours, theirs, each)) for each in rows.IN_FLIGHT)
@@ -132,8 +131,11 @@ def workloads(of: Results) -> str:
 
 
 def device_writes(of: Results) -> str:
-    amplification, requests = (number(of.median(f"device/{each}"), 2) for each in ("amplification", "per_second"))
-    return f"{amplification} bytes for each byte of a value and member, in {requests} requests a second"
+    lines = [
+        [title, *(number(of.median(f"device/{logs}/{key}"), 2) for logs in ("growing", "recycled"))]
+        for key, title in (("bytes", "bytes for each byte of a value and member"), ("requests", "requests a second"))
+    ]
+    return table("the disk writes | while the logs grow | once they reuse their segments", lines)
 
 
 def distant(of: Results) -> str:
@@ -158,11 +160,22 @@ def limits(of: Results) -> str:
         value = of.median(f"{name}/{side}")
         return f"{number(value / 2**30)} GiB" if rows.LIMITS[name] == "B/s" else number(value)
 
+    def against_direct(name: str) -> str:
+        return times(of.ratio(f"{name}/lockstep", f"{name}/direct")) if name.startswith("durable/") else ""
+
     lines = [
-        [f"`{name}`", rate(name, "lockstep"), rate(name, "limit"), times(against_limit(of, name))]
+        [f"`{name}`", rate(name, "lockstep"), rate(name, "limit"), times(against_limit(of, name)), against_direct(name)]
         for name in rows.LIMITS
     ]
-    return table("name | lockstep, a second | limit, a second | ratio", lines)
+    return table("name | lockstep, a second | limit, a second | ratio | to a direct limit", lines)
+
+
+def uncached(of: Results) -> str:
+    lines = [
+        [title, *(number(of.median(f"{name}/{side}") / 2**20) for side in ("limit", "lockstep"))]
+        for name, title in rows.UNCACHED.items()
+    ]
+    return table("MiB a second | from the page cache | from the disk", lines)
 
 
 def group_rates(of: Results, block: str, counts: list[int]) -> str:
@@ -240,7 +253,8 @@ def parts(of: Results) -> dict[str, str]:
         "distant": distant(of),
         "instructions": instructions(of),
         "limits": limits(of),
-        "raft": group_rates(of, "raft", rows.RAFT_CLIENTS),
+        "uncached": uncached(of),
+        "raft": group_rates(of, "raft", rows.IN_FLIGHT),
         "sequencer": group_rates(of, "sequencer", rows.SEQUENCER_CLIENTS),
         "failover": failover(of),
         "live-files": live_files(of),
