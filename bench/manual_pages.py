@@ -2,6 +2,7 @@
 
 import math
 import re
+import statistics
 import sys
 from collections.abc import Iterable
 from pathlib import Path
@@ -51,9 +52,9 @@ def table(heading: str, lines: Iterable[Iterable[object]]) -> str:
 def setting(of: Results) -> str:
     """Describes the machine and the run, and each section that was measured in another way."""
     runs: dict[str, list[str]] = {}
-    most_rounds = max(each.rounds for each in of.sections.values())
+    usual_rounds = statistics.mode(each.rounds for each in of.sections.values())
     for name, each in of.sections.items():
-        rounds = most_rounds if name in ("idle-groups", "instructions") else each.rounds  # these run once
+        rounds = usual_rounds if name in ("idle-groups", "instructions") else each.rounds  # these run once
         text = f"on {each.date}, in {rounds} round{'s' * (rounds != 1)} with `--seconds {each.seconds:g}`"
         if each.busy_before > QUIET:
             text += f", **while other programs used {100 * each.busy_before:.0f} % of the processors**"
