@@ -1,19 +1,20 @@
 # shellcheck shell=bash
 # The stages of .ci/run and ./dev release. Both source this file in the checkout's root.
 
-# In the order in which they run. A stage of the job `release` is too slow for CI. A stage's inputs are the build's own
-# files, and the paths that it names; pages count only where a name ends with .md.
+# In the order in which they run. .ci/run runs the jobs `static` and `test`, or those that it is given, but never the
+# job `release`. A stage's inputs are the build's own files, and the paths that it names; pages count only where a name
+# ends with .md.
 code='include components examples tools tests'
 table="
   docs        static    $code docs template bench clients *.md
   changes     static    $code docs template bench clients conan vcpkg debian deploy scripts .ci .clang-format .clang-tidy
-  syntax      static    $code bench
   headers     static    $code docs template clients conan vcpkg debian deploy README.md CHANGELOG.md
   tutorial    tutorial  $code template docs/tutorial.md docs/machines.md docs/backups.md template/README.md
+  fuzz        test      include examples tests/fuzz tests/support
   quick       test      . *.md
-  previous    test      $code
+  previous    previous  $code
+  syntax      gcc       $code bench
   gcc         gcc       $code clients deploy scripts
-  fuzz        sanitize  include examples tests/fuzz tests/support
   asan        sanitize  $code
   lint        release   $code docs template bench clients conan vcpkg debian deploy scripts .ci .clang-format .clang-tidy
   tests       release   $code bench clients deploy scripts
@@ -42,7 +43,7 @@ export CMAKE_BUILD_PARALLEL_LEVEL=${CMAKE_BUILD_PARALLEL_LEVEL:-$(nproc)}
 export CTEST_PARALLEL_LEVEL=${CTEST_PARALLEL_LEVEL:-$((4 * CMAKE_BUILD_PARALLEL_LEVEL))}
 bin=build/release/bin
 
-# --- CI's stages --------------------------------------------------------------------------------------------------
+# --- The jobs' stages ---------------------------------------------------------------------------------------------
 # build_NAME, if it exists, is the part of stage_NAME that may run beside earlier stages.
 
 stage_docs() { ./dev docs; }

@@ -59,11 +59,13 @@ open_stages() { scripts/release.sh --list | sed -n 's/: open$//p' | xargs; }
 begun() { sed -n 's/^=== \([a-z0-9]*\) (begun .*/\1/p' build/output | xargs; }
 
 run 0 .ci/run sanitize test
-expect "the stages of two jobs" "$(begun)" 'quick previous fuzz asan'
+expect "the stages of two jobs" "$(begun)" 'fuzz quick asan'
 run 0 .ci/run
-expect "the stages of all jobs" "$(begun)" 'docs changes syntax headers tutorial quick previous gcc fuzz asan'
-FAILS='test' run 1 .ci/run
-expect "the stages up to one that fails" "$(begun)" 'docs changes syntax headers tutorial quick'
+expect "the stages without arguments" "$(begun)" 'docs changes headers fuzz quick'
+run 0 .ci/run static tutorial test previous gcc sanitize
+expect "the stages of all jobs" "$(begun)" 'docs changes headers tutorial fuzz quick previous syntax gcc asan'
+FAILS='test' run 1 .ci/run static tutorial test gcc
+expect "the stages up to one that fails" "$(begun)" 'docs changes headers tutorial fuzz quick'
 expect "the last line" "$(tail -n 1 build/output | cut -d ' ' -f 1-3)" '=== quick: FAILED'
 run 2 .ci/run test release
 expect "with an unknown job" "$(calls)" ''
