@@ -88,6 +88,7 @@ for lease in '90000d', f'{2**63 - 1}ns':
             for call in client.with_timeout, client.watch().poll:
                 self.assertRaisesRegex(error, "timeout must be .* seconds", call, wrong)
         self.assertRaisesRegex(ValueError, "timeout must be .* seconds", self.client, timeout=True)
+        self.assertRaisesRegex(ValueError, "session_expiry must be at least", self.client, session_expiry=1e-12)
 
     def test_a_call_without_time_does_not_blame_its_session(self) -> None:
         self.found(1)

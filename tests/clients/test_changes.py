@@ -79,6 +79,18 @@ class Changes(GroupCase):
             shutil.copy(self.root / "node-2.pem", self.root / "ann.pem")
             self.assertEqual(copy.apply("add", who="ann", amount=1)["now"], 2)
 
+    def test_such_a_copy_waits_for_a_certificate_that_its_authority_vouches_for(self) -> None:
+        self.found(1, tls=True)
+        task = pickle.dumps(self.client_of_leader(tls=self.tls("ann"))[0])
+        self.make_certificates("other")
+        for name in "ann.pem", "ann.key":
+            shutil.copy(self.root / "other" / name, self.root)
+        with pickle.loads(task) as copy:
+            self.assertRaisesRegex(lockstep.Unavailable, "cannot use", copy.with_timeout(0.5).shape)
+            for suffix in "pem", "key":
+                shutil.copy(self.root / f"node-2.{suffix}", self.root / f"ann.{suffix}")
+            self.assertEqual(copy.apply("add", who="ann", amount=1)["now"], 2)
+
     def test_a_bad_certificate_at_the_given_address_hides_no_learned_member(self) -> None:
         self.found(tls=True)
         client, leader = self.client_of_leader(tls=self.tls("ann"))

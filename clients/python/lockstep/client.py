@@ -40,8 +40,8 @@ class BaseClient:
             raise ValueError("the address of at least one member is needed")
         for each in given:
             parse_address(each)
-        if _checked_limit(session_expiry, "session_expiry") > 10**9:
-            raise ValueError("session_expiry must be at most 10**9 seconds")
+        if not 0.001 <= _checked_limit(session_expiry, "session_expiry") <= 10**9:
+            raise ValueError("session_expiry must be at least 0.001 and at most 10**9 seconds")
         self.timeout = _checked_limit(timeout)
         self._per_process = PerProcess(cluster.encode(), given, tls, session_expiry, Decoding(as_bytes, units))
 

@@ -56,12 +56,15 @@ class _Renewing(ssl.SSLContext):
         self._added.append((cafile, capath, cadata))
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _unloaded, (self._files,), self._adjustments()
+        return _unloaded, (self._files,), (*self._adjustments(), self._trusts_itself)
 
-    def __setstate__(self, adjustments: Any) -> None:
+    def __setstate__(self, state: Any) -> None:
+        settings, added, *trusts_itself = state  # 0.4.0 did not pickle the third
         with contextlib.suppress(OSError):  # it would end a pool's worker; current() tries again
             self.load()
-        _adjust(self, *adjustments)
+        if any(trusts_itself) and not self._trusts_itself:  # a renewal is under way
+            self._trusts_itself, self._loaded = True, (None, None)
+        _adjust(self, settings, added)
 
     def current(self) -> ssl.SSLContext:
         """Keeps the last usable files while the present ones are not, as in the middle of a renewal."""
