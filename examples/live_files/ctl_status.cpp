@@ -39,12 +39,14 @@ awaitable<json> ask_all(real::env& env, const ctl_command& command, method what,
   co_return all;
 }
 
+std::string items(const json& count) { return count.dump() + (count == 1 ? " item" : " items"); }
+
 std::string summary(const json& one) {
   const auto where = one["endpoint"].get<std::string>();
   if (one.contains("error")) return where + ": " + one["error"].get<std::string>();
   const char* const role = one["leader"].is_null() ? "has no leader" : one["leader"] == one["id"] ? "leads" : "follows";
-  return fmt::format("node {} at {}: {}, {} items, {} to send, {} to place", one["id"].dump(), where, role,
-                     one["files"].dump(), one["to_send"].dump(), one["to_place"].dump());
+  return fmt::format("node {} at {}: {}, {}, {} to send, {} to place", one["id"].dump(), where, role,
+                     items(one["files"]), one["to_send"].dump(), one["to_place"].dump());
 }
 
 std::string describe(const json& one) {
@@ -144,7 +146,7 @@ awaitable<void> verify(real::env& env, const ctl_command& command, exit_code& co
   for (const json& each : all) {
     const bool is_there = !each.contains("error");
     if (!is_there || each["sum"] != all.front()["sum"]) code = exit_code::negative;
-    write_out(is_there ? fmt::format("node {}: {} items, {}\n", each["id"].dump(), each["items"].dump(),
+    write_out(is_there ? fmt::format("node {}: {}, {}\n", each["id"].dump(), items(each["items"]),
                                      each["sum"].get<std::string>())
                        : summary(each) + "\n");
     if (const auto unread = each.value("unread", std::uint64_t{0})) {

@@ -193,7 +193,7 @@ TEST_F(live_scenario, edits_continue_when_the_leader_dies_and_wait_without_a_maj
   EXPECT_TRUE(comes_true([&] { return read(third, "after") == "after"; }));
   node(second).kill();
   write(third, "alone", "mine\n");
-  expect_status("has no leader, 1 items, 1 to send");
+  expect_status("has no leader, 1 item, 1 to send");
   node(third).kill();
   write(second, "alone", "theirs\n");
   start(leader);
