@@ -35,7 +35,7 @@ void require_ok(const replicated::group_answer& answer) {
                          : answer.error == errc::not_leader ? exit_code::unreachable
                                                             : exit_code::failure;
   const char* const advice =
-      "; no leader was found. See `status`: a leader with followers is replaced only by `transfer`";
+      "; no leader was found. See `status`: an election needs a majority, and shipping needs `transfer`";
   throw exit_error(code, answer.message() + (code == exit_code::unreachable ? advice : ""));
 }
 
@@ -78,7 +78,7 @@ std::string advice_on_leader(const std::vector<replicated::member_view>& members
   const bool has_data = std::ranges::any_of(members, [](const replicated::member_view& it) { return it.applied != 0; });
   if (emptied == members.end() || !has_data || std::ranges::any_of(members, &replicated::member_view::leads)) return {};
   return fmt::format(
-      "no member leads, and node {} is empty. If it was a leader with followers, use `transfer ID` to promote a member "
+      "no member leads, and node {} is empty. If it was a shipping leader, use `transfer ID` to promote a member "
       "that has its data",
       emptied->id);
 }
