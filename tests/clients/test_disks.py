@@ -2,6 +2,8 @@
 
 import json
 import os
+import resource
+import signal
 import subprocess
 import sys
 import time
@@ -10,7 +12,7 @@ from typing import Any
 from group import GroupCase, main, until  # it extends sys.path
 from harness import BIN, skip_all
 
-FROZEN_SECONDS = 3  # an idle member writes its log time every second
+FROZEN_SECONDS = 8  # an idle member writes its log time every second, and an election would begin 4 to 6 s later
 PATIENT = {"raft": ["--election-timeout=4s"], "sequencer": ["--leader-timeout=4s"], "shipping": []}  # for busy machines
 
 
@@ -20,9 +22,9 @@ class Disks(GroupCase):
         line = f"sample_service program {release} --peer {peers} member {node} --data-dir disk/{node}"
         self.members[node] = self.spawn(f"node-{node}", "env", *self.variables, *line.split(), *PATIENT[release])
 
-    def found_on_disk(self, engine: str, block_bytes: int, *variables: str) -> None:
+    def found_on_disk(self, engine: str, block_bytes: int, *variables: str, options: str = "loop") -> None:
         self.variables = variables
-        self.output("sh", "-ec", f"mkfs.ext4 -q -b {block_bytes} image 300M; mkdir disk; mount -o loop image disk")
+        self.output("sh", "-ec", f"mkfs.ext4 -q -b {block_bytes} image 300M; mkdir disk; mount -o {options} image disk")
         self.addCleanup(self.output, "umount", "--lazy", "disk")
         self.found(3, engine)
         self.client().apply("add", who="ann", amount=1)
@@ -79,6 +81,21 @@ class Disks(GroupCase):
             self.start(node)
         self.assertEqual(self.client().apply("add", who="ann", amount=1), {"now": 2})
         until(lambda: self.status("log_writes") == [["direct"]] * 3)
+
+    def test_a_journal_of_the_data_is_not_noticed(self) -> None:
+        self.found_on_disk("raft", 4096, options="loop,data=journal")
+        self.assertEqual(self.status("log_writes"), [["direct"]] * 3)
+
+    def test_a_limit_on_the_size_of_files_ends_members_without_a_loss(self) -> None:
+        self.found_on_disk("raft", 4096)
+        for each in self.members.values():
+            resource.prlimit(each.pid, resource.RLIMIT_CORE, (0, 0))
+            resource.prlimit(each.pid, resource.RLIMIT_FSIZE, (0, 0))
+        self.attempt(*self.ctl_command("--timeout", "1s", "apply", "add", '{"who": "bob", "amount": 1}'))
+        until(lambda: all(each.poll() == -signal.SIGXFSZ for each in self.members.values()))
+        for node in self.members:
+            self.start(node)
+        self.assertEqual(self.client().apply("add", who="ann", amount=1), {"now": 2})
 
 
 if __name__ == "__main__":
