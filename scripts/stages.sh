@@ -50,7 +50,7 @@ stage_docs() { ./dev docs; }
 
 stage_changes() { ./dev lint; }
 
-# Of what CI does not build: the benchmarks, and the scenarios with the mutants' hooks.
+# Of what only a release builds: the benchmarks, and the scenarios with the mutants' hooks.
 stage_syntax() {
   cmake --preset gcc -B build/syntax >/dev/null
   scripts/units.py parse build/syntax build/syntax/joined/sim_run.{blocks,engines,life,raft}.cpp bench
