@@ -53,17 +53,20 @@ def setting(of: Results) -> str:
     """Describes the machine and the run, and each section that was measured in another way."""
     runs: dict[str, list[str]] = {}
     usual_rounds = statistics.mode(each.rounds for each in of.sections.values())
+    dates = {each.date for each in of.sections.values()}
     for name, each in of.sections.items():
         rounds = usual_rounds if name in ("idle-groups", "instructions") else each.rounds  # these run once
-        text = f"on {each.date}, in {rounds} round{'s' * (rounds != 1)} with `--seconds {each.seconds:g}`"
+        text = f"on {each.date}, " * (len(dates) > 1)
+        text += f"in {rounds} round{'s' * (rounds != 1)} with `--seconds {each.seconds:g}`"
         if each.busy_before > QUIET:
             text += f", **while other programs used {100 * each.busy_before:.0f} % of the processors**"
         runs.setdefault(text, []).append(f"`{name}`")
     usual, *others = sorted(runs, key=lambda text: -len(runs[text]))
+    day = f"on {min(dates)}, " * (len(dates) == 1)
     here = of.machine
     kind = "processors" if here["hypervisor"] == "unknown" else "virtual processors"
     return (
-        f"\nMeasured {usual}{''.join('; ' + ', '.join(runs[text]) + ' ' + text for text in others)}. "
+        f"\nMeasured {day}{usual}{''.join('; ' + ', '.join(runs[text]) + ' ' + text for text in others)}. "
         f"The machine has {here['processors']} {kind} ({here['processor']}), {here['system']}, {here['file system']} "
         f"and {here['compiler']}. The other systems are {', '.join(map(' '.join, of.versions.items()))}.\n"
     )
