@@ -4,6 +4,7 @@ import json
 import shutil
 
 from group import GroupCase, main, until
+from harness import HOST, PORTS
 import lockstep
 
 
@@ -54,6 +55,26 @@ class Engines(GroupCase):
         self.add(3)
         self.assertEqual(self.watch.poll(60).value, {"now": 3})
         self.assertIn("node 1 leads term 4; all sessions have ended", self.ctl("transfer", "1", "--force"))
+
+    def replaces_a_member_at_another_address(self, engine: str) -> None:
+        self.begin(engine)
+        self.kill(2)
+        shutil.rmtree(self.root / "sample-2")
+        self.addresses[1] = f"{HOST}:{next(PORTS)}"
+        for node in 1, 3:
+            self.kill(node)
+            self.start(node, engine)
+        self.start(2, engine)
+        until(lambda: self.attempt(*self.ctl_command("status", at=self.addresses[0])).returncode == 0)
+        self.caller = self.client(tls=self.tls("ann"))
+        self.add(2)
+        self.assertIn("the same state", self.ctl("verify"))
+
+    def test_a_new_machine_of_the_sequencer_may_have_another_address(self) -> None:
+        self.replaces_a_member_at_another_address("sequencer")
+
+    def test_a_new_follower_may_have_another_address(self) -> None:
+        self.replaces_a_member_at_another_address("shipping")
 
     def test_status_advises_a_transfer_after_the_leader_was_emptied(self) -> None:
         self.begin("shipping")
