@@ -1,6 +1,7 @@
 # The template and the example of each block, as one user's project. build.sh builds it for macOS.
 cmake_minimum_required(VERSION 4.4)
 project(lockstep_on_macos LANGUAGES CXX)
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)  # there are none, and zig has no scanner
 
 get_filename_component(checkout ../../.. ABSOLUTE)
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/bin")
