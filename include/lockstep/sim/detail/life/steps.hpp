@@ -59,7 +59,8 @@ inline machine& leader_or_any(site& in) { return in.leader() ? *in.leader() : *i
 inline void hold_back(site& in, duration lasts) {
   const site::machines others = by_unfitness(in, leader_or_any(in));
   const std::size_t most = in.voter_ids.size() - in.copies();
-  const std::size_t count = std::min(others.size(), in.random.chance(0.6) ? most : in.random.below(most + 2));
+  const std::size_t count =
+      std::min<std::size_t>(others.size(), in.random.chance(0.6) ? most : in.random.below(most + 2));
   for (std::size_t at = 0; at != count; ++at)
     in.enemy.strike(*others[at], static_cast<blow>(in.random.below(6)), lasts);
 }
