@@ -92,7 +92,9 @@ class Disks(GroupCase):
             resource.prlimit(each.pid, resource.RLIMIT_CORE, (0, 0))
             resource.prlimit(each.pid, resource.RLIMIT_FSIZE, (0, 0))
         self.attempt(*self.ctl_command("--timeout", "1s", "apply", "add", '{"who": "bob", "amount": 1}'))
-        until(lambda: all(each.poll() == -signal.SIGXFSZ for each in self.members.values()))
+        until(lambda: any(each.poll() == -signal.SIGXFSZ for each in self.members.values()))
+        for node in self.members:
+            self.kill(node)  # the last one may have nothing to write
         for node in self.members:
             self.start(node)
         self.assertEqual(self.client().apply("add", who="ann", amount=1), {"now": 2})
